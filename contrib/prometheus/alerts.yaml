@@ -260,7 +260,7 @@ groups:
       - alert: ClaudeclusterCondition
         expr: >-
           max without (instance)
-          (claudecluster_condition{severity!="info",code=~"node.disk-low|snapshot.(behind|other-cluster)|service.(errors|data-missing|data-read-only|data-replaced|database-down|redis-down|out-of-memory|collation-changed|database-outdated|exposed|stop-failed|write-denied)"}) > 0
+          (claudecluster_condition{severity!="info",code=~"node.(disk-low|overloaded)|snapshot.(behind|other-cluster)|service.(errors|data-missing|data-read-only|data-replaced|database-down|redis-down|out-of-memory|collation-changed|database-outdated|exposed|stop-failed|write-denied)"}) > 0
         annotations:
           summary: "{{ $labels.subject }} has the condition {{ $labels.code }}."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#condition'

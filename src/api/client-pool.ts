@@ -7,7 +7,7 @@ import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../p
 import type { RebootPorts } from '../ports/reboots.ts';
 import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
-import { readInstanceResult, readNodeHealth, readNodeTraffic, readRebootFacts } from './documents.ts';
+import { readHostTop, readInstanceResult, readNodeHealth, readNodeTraffic, readRebootFacts } from './documents.ts';
 import { fromStatus } from './errors.ts';
 import { asJson, queryMs } from './method-row.ts';
 import { type AgentPorts, agentMethods, agentPorts } from './methods.ts';
@@ -140,6 +140,10 @@ export class GrpcClientPool implements ClientPool {
     traffic: async (query, limits = { timeoutMs: queryMs }) => {
       const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.ReportTraffic, asJson(query), limits);
       return readNodeTraffic((await call).json, address);
+    },
+    top: async (query, limits = { timeoutMs: queryMs }) => {
+      const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.ReportTop, asJson(query), limits);
+      return readHostTop((await call).json, address);
     },
   });
 

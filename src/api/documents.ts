@@ -38,10 +38,12 @@ import type { BuildAdmission } from '../ports/builds.ts';
 import type { DiskUsage } from '../ports/disks.ts';
 import type { RebootFacts } from '../ports/reboots.ts';
 import type { Labels } from '../ports/services.ts';
+import type { TopView } from '../ports/top.ts';
 import type { TrafficView } from '../ports/traffic.ts';
 import type { TargetNode } from '../project/pack.ts';
 import { diskUsageSchema } from '../services/messages/disks.ts';
 import { rebootFactsSchema } from '../services/messages/reboots.ts';
+import { type HostTop, hostTopSchema } from '../services/messages/top.ts';
 import { nodeTrafficSchema, type ServiceTraffic } from '../services/messages/traffic.ts';
 import {
   type InstanceCommand,
@@ -248,6 +250,10 @@ export const readBuiltRelease: Reader<{ release: string }> = reader(
 export const readServiceViews: Reader<ServiceView[]> = reader(z.array(serviceView), 'a list of services');
 export const readServiceDetail: Reader<ServiceDetail> = reader(serviceDetail, 'a service');
 export const readTrafficViews: Reader<TrafficView[]> = reader(z.array(trafficView), 'the figures of services');
+export const readTopView: Reader<TopView> = reader(
+  z.looseObject({ from: z.string(), to: z.string(), hosts: z.array(z.looseObject({ nodeId: z.string() })) }),
+  'the figures of `top`',
+);
 export const readMemberAnswers: Reader<MemberAnswer[]> = reader(
   z.array(
     z.looseObject({
@@ -339,3 +345,6 @@ export const readRebootFacts = (json: string, address: string): RebootFacts =>
 
 export const readNodeTraffic = (json: string, address: string): ServiceTraffic[] =>
   parseDocument(nodeTrafficSchema, "a node's figures", json, address).checked;
+
+export const readHostTop = (json: string, address: string): HostTop =>
+  parseDocument(hostTopSchema, "a host's history", json, address).checked;

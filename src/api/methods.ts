@@ -13,6 +13,7 @@ import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { type DiskUsage, measureMs } from '../ports/disks.ts';
 import { rebootCommandSchema } from '../services/messages/reboots.ts';
+import { topQuerySchema } from '../services/messages/top.ts';
 import { trafficQuerySchema } from '../services/messages/traffic.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';
@@ -99,6 +100,14 @@ export const agentMethods = {
     audit: 'read-only',
     serve: async ({ json }, { services }) =>
       (await services.agent.traffic?.(parseRequest(json, trafficQuerySchema, 'traffic'))) ?? [],
+    unredacted: true,
+  },
+  ReportTop: {
+    roles: nodes,
+    nodes: { only: 'voters' },
+    audit: 'read-only',
+    serve: async ({ json }, { services }) =>
+      (await services.agent.top?.(parseRequest(json, topQuerySchema, 'top'))) ?? { figures: null },
     unredacted: true,
   },
   // Each command has its schemas and its timeout in services/messages.ts. It continues if the leader disconnects: the

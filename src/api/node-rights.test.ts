@@ -74,6 +74,7 @@ describe('node permissions', () => {
       CommandReboot: 'yes',
       ReportInstance: 'yes',
       ReportTraffic: 'yes',
+      ReportTop: 'yes',
     };
     expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
@@ -86,6 +87,7 @@ describe('node permissions', () => {
       CommandReboot: 'stale-epoch',
       ReportInstance: 'yes',
       ReportTraffic: 'yes',
+      ReportTop: 'yes',
     };
     expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
@@ -98,6 +100,7 @@ describe('node permissions', () => {
       CommandReboot: 'denied',
       ReportInstance: 'denied',
       ReportTraffic: 'denied',
+      ReportTop: 'denied',
     };
     expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });

@@ -6,14 +6,14 @@ import type { Identity, Role } from './identity.ts';
 
 const hidden = ['evidence', 'logTail', 'invalidIndexes'];
 
-const mayRead: readonly Role[] = ['operator', 'deployer', 'app-deployer'];
+export const logReaders: readonly Role[] = ['operator', 'deployer', 'app-deployer'];
 
 /**
  * Serialises a document for a caller; redacted fields keep their shape. Nodes get the redacted form too: voters read
  * the store directly, and workers do not need the logs.
  */
 export function documentFor({ role }: Pick<Identity, 'role'>, value: unknown): string {
-  if (mayRead.includes(role)) return JSON.stringify(value ?? null);
+  if (logReaders.includes(role)) return JSON.stringify(value ?? null);
   return JSON.stringify(value ?? null, (name, part: unknown) => {
     // The output of a job.
     if (name === 'lines' && Array.isArray(part)) return [];

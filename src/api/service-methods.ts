@@ -14,6 +14,7 @@ import {
 } from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
 import { protocol9Needs } from '../release/service-spec.ts';
+import { topRequestSchema } from '../services/messages/top.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
 import { userRoles } from './identity.ts';
@@ -34,7 +35,7 @@ import {
 import type { Proto } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
-import { domainsFor, mayUseService, needChange, needService } from './service-rights.ts';
+import { domainsFor, mayUseService, needChange, needService, topFor } from './service-rights.ts';
 
 export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
 
@@ -79,6 +80,16 @@ export const serviceMethods = {
       return views.filter((view) => mayUseService(caller, view.service));
     },
     reply: documents.readTrafficViews,
+  },
+  GetTop: {
+    port: 'services.top',
+    roles: allButNodes,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: 3 * queryMs,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => topFor(caller, services, parseRequest(json, topRequestSchema, 'top')),
+    reply: documents.readTopView,
   },
   CreateService: {
     port: 'services.create',

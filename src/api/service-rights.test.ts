@@ -16,6 +16,7 @@ import {
   fakeServiceDetail,
   fakeServices,
   fakeServiceView,
+  fakeTopView,
   fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession } from '../client/testing/world.ts';
@@ -29,7 +30,7 @@ import { type Channel, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';
 import { type Identity, identityOfAltName } from './identity.ts';
 import { loadProto } from './proto.ts';
-import { createNodeScope, mayUseService, needAction, needControl } from './service-rights.ts';
+import { createNodeScope, mayUseService, needAction, needControl, topFor } from './service-rights.ts';
 
 const proto = loadProto();
 const methods = { ...proto.agent, ...proto.cluster, ...proto.worker } as unknown as Record<
@@ -65,6 +66,10 @@ const table: Row[] = [
   ['ListPublishedFiles', json({ service: 'shop-admin', paths: [] }), ''],
   ['GetDiskUsage', {}, ''],
   ['ReportTraffic', json({}), ''],
+  ['ReportTop', json({}), ''],
+  ['GetTop', json({}), ''],
+  ['GetTop', json({ service: 'shop' }), 'ci'],
+  ['GetTop', json({ service: 'shop-admin' }), ''],
   ['GetTraffic', {}, 'ci'],
   ['GetTraffic', { service: 'shop' }, 'ci'],
   ['GetTraffic', { service: 'shop-admin' }, ''],
@@ -332,6 +337,19 @@ it('an app-deployer sees only the domains of its services, and no settings', asy
 it('an app-deployer sees only the figures of its services', async () => {
   expect(JSON.parse(await call('ci', 'GetTraffic'))).toEqual([fakeTrafficView()]);
   expect(JSON.parse(await call('viewer', 'GetTraffic'))).toHaveLength(2);
+});
+
+it.each([
+  [{ role: 'operator' }, false],
+  [{ role: 'deployer' }, false],
+  [{ role: 'app-deployer', services: ['shop'] }, false],
+  [{ role: 'viewer' }, true],
+  [{ role: 'operator', isPageSession: true }, true],
+])('top gives pages and queries only to readers of the log: %j', async (caller, withoutDetails) => {
+  const top = vi.fn(async () => fakeTopView());
+  const { others } = await topFor(caller as Identity, { top }, { service: 'shop', withoutDetails: false });
+  expect(top).toHaveBeenCalledWith({ service: 'shop', withoutDetails });
+  expect(others).toHaveLength(caller.role === 'app-deployer' ? 0 : 1);
 });
 
 it('only an operator accepts empty data', () => {

@@ -2,6 +2,7 @@
  * What a user may do with a service, beyond the methods of its role (methods.ts). An app-deployer is limited to the
  * services in its certificate. Every check throws ClusterError 'denied', whether or not the service exists.
  */
+
 import { serviceOfId } from '../base/service-names.ts';
 import type { Control, ControlAction } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
@@ -9,7 +10,9 @@ import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import type { DeployRequest, ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
+import type { TopRequest, TopView } from '../ports/top.ts';
 import type { Identity, Role } from './identity.ts';
+import { logReaders } from './redact.ts';
 
 const actionRoles: Record<DeployRequest['action'], readonly Role[]> = {
   deploy: ['operator', 'deployer', 'app-deployer'],
@@ -42,6 +45,20 @@ export function needService(caller: Identity, service: string): string {
 export function domainsFor(caller: Identity, view: DomainsView): DomainsView {
   if (caller.role !== 'app-deployer') return view;
   return { ...view, settings: {}, domains: view.domains.filter(({ service }) => mayUseService(caller, service)) };
+}
+
+/** Pages and queries are for readers of the log, which a page session is not. An app-deployer sees no other service. */
+export async function topFor(
+  caller: Identity,
+  services: Pick<ServiceControl, 'top'>,
+  request: TopRequest,
+): Promise<TopView> {
+  const isLimited = caller.role === 'app-deployer';
+  if (request.service !== undefined) needService(caller, request.service);
+  else if (isLimited) throw outOfScope(caller, 'compare all services');
+  const withoutDetails = !logReaders.includes(caller.role) || caller.isPageSession === true;
+  const view = await services.top({ ...request, withoutDetails });
+  return isLimited ? { ...view, others: [] } : view;
 }
 
 /** Checks the right to read an update or a deployment. */

@@ -62,7 +62,8 @@ export function readStat(pid: number): Stat | null {
   return { state, group: Number(group), session: Number(session), startTime };
 }
 
-const tickMs = 10;
+/** The unit of times in /proc. */
+export const tickMs = 10;
 
 /** When a process started, by the wall clock. For one that has ended, it is the time of the kernel's boot. */
 export function startWallMs(pid: number): number {

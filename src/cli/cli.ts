@@ -19,6 +19,7 @@ const groups: Record<string, Record<string, Loader>> = {
     deploy: () => import('./commands/deploy.ts'),
     status: () => import('./commands/status.ts'),
     logs: () => import('./commands/logs.ts'),
+    top: () => import('./commands/top.ts'),
     rollback: () => import('./commands/rollback.ts'),
     run: () => import('./commands/run.ts'),
     secrets: () => import('./commands/secrets.ts'),

@@ -86,6 +86,7 @@ import { hostRecordSchema } from './snapshots/stored.ts';
 import { findPublishedFiles } from './views/published-files.ts';
 import { askMembers } from './views/quorum-view.ts';
 import { routeDeployments } from './views/route.ts';
+import { readTop } from './views/top.ts';
 import { createTrafficViews } from './views/traffic.ts';
 import { listServices, showService } from './views/views.ts';
 import { wakeHosts } from './wake-hosts.ts';
@@ -315,6 +316,10 @@ function createServiceControl(
       return withFormerHosts(hasUrls(view) ? withCertificates(view, await domains()) : view);
     },
     traffic: async (name) => traffic(name === undefined ? undefined : (await existing(name)).name),
+    async top(request) {
+      if (request.service !== undefined) await existing(request.service);
+      return readTop(deps, request);
+    },
     askMembers: (name) =>
       asLeader(async () => askMembers(deps, await existing(name), await deps.journalOf(name).current())),
     publishedFiles: (request) => asLeader(() => findPublishedFiles(deps, request)),

@@ -26,6 +26,7 @@ import type {
   ScheduleSpec,
   SealedSecret,
 } from '../ports/services.ts';
+import type { TopRequest, TopView } from '../ports/top.ts';
 import type { TrafficView } from '../ports/traffic.ts';
 import {
   partNameSchema,
@@ -502,6 +503,8 @@ export interface ServiceControl {
    * service has `hosts`, and response times in its series. Throws 'not-found'.
    */
   traffic(service?: string): Promise<TrafficView[]>;
+  /** Asks the hosts what takes their time. Throws 'not-found', or 'usage' for a period that they do not keep. */
+  top(request: TopRequest): Promise<TopView>;
   /** Runs `status` on all members now. Throws 'not-found', or 'refused' for a service without `quorum`. */
   askMembers(name: string): Promise<MemberAnswer[]>;
   /** Lets deployers deploy a service of this name. Repeating it has no effect. */

@@ -17,6 +17,7 @@ import { registerServiceTools } from './service-tools.ts';
 import { createSubscribers, notifyResourceChanges } from './subscriptions.ts';
 import { registerTasks, tasksExtension } from './tasks.ts';
 import { registerTools } from './tools.ts';
+import { registerTopTool } from './top-tool.ts';
 import { registerTrafficTool } from './traffic-tool.ts';
 
 const instructions =
@@ -54,6 +55,7 @@ export function createMcpServer(
   registerTools(server, ctx, config, local);
   registerServiceTools(server, ctx, config);
   registerTrafficTool(server, ctx, config);
+  registerTopTool(server, ctx, config);
   registerJobTools(server, ctx, config);
   registerMaintenanceTool(server, ctx, config);
   registerApprovalTool(server, ctx, config);

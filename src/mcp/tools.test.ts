@@ -57,6 +57,7 @@ describe('the MCP tools', () => {
       'list_domains',
       'service_logs',
       'service_traffic',
+      'service_top',
       'list_jobs',
       'run_job',
       'pause_job',
@@ -474,6 +475,6 @@ describe('the MCP status and control tools', () => {
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     expect(textOf(result)).toContain('error: no such file\n  next:   give --config');
-    expect((await client.listTools()).tools).toHaveLength(21);
+    expect((await client.listTools()).tools).toHaveLength(22);
   });
 });

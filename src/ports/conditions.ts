@@ -15,7 +15,7 @@ export type ConditionCode =
   | 'update.unreadable'
   | 'backup.failed'
   | 'certificate.ends-soon'
-  | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'reboot-needed' | 'old-release'}`
+  | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'overloaded' | 'reboot-needed' | 'old-release'}`
   | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
   | `service.${'errors' | 'database-down' | 'redis-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
@@ -154,6 +154,19 @@ export interface LowDisk {
   total: number;
   /** It is at or below the reserve, so deployments are refused. */
   critical: boolean;
+}
+
+export const pressureResources = ['cpu', 'memory', 'disk'] as const;
+export type PressureResource = (typeof pressureResources)[number];
+
+/** A host's processes have long been waiting for a resource. The same rules hold as for `InstanceFindings`. */
+export interface Pressure {
+  resource: PressureResource;
+  /** Of the time. */
+  percent: number;
+  /** Its largest user, as in `ProcessLoad`. */
+  service?: string;
+  process: string;
 }
 
 export interface FailedRequests extends Tally {

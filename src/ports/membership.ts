@@ -1,4 +1,4 @@
-import type { LowDisk } from './conditions.ts';
+import type { LowDisk, Pressure } from './conditions.ts';
 import type { ProxySettings } from './proxy.ts';
 import type { ReleaseRef } from './release-info.ts';
 import type { InstanceSummary, Labels } from './services.ts';
@@ -85,6 +85,8 @@ export interface NodeInfo {
   clockAheadMs?: number;
   /** Absent without any, or if it is offline. */
   lowDisks?: LowDisk[];
+  /** Likewise. */
+  pressures?: Pressure[];
   /** Why its host needs a reboot, if it does. */
   rebootNeed?: string;
   /** Its instances, by service. Absent if it has none or is offline. */

@@ -52,6 +52,7 @@ import {
   tally,
 } from './messages/reports.ts';
 import { sealedSecretSchema, taskStatusSchema } from './messages/snapshots.ts';
+import type { HostTop, TopQuery } from './messages/top.ts';
 import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
 import { isHost, isPeerCertificate, isSite } from './site.ts';
@@ -542,6 +543,8 @@ export interface ServiceAgent {
   ): Promise<InstanceCommands[C]['result']>;
   /** Any voter may ask. Default: the node has no figures. */
   traffic?(query: TrafficQuery, limits?: { timeoutMs: number }): Promise<ServiceTraffic[]>;
+  /** Likewise. */
+  top?(query: TopQuery, limits?: { timeoutMs: number }): Promise<HostTop>;
 }
 
 export type ServiceAgents = (node: { nodeId: string; address: string }) => ServiceAgent;

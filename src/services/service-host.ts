@@ -15,6 +15,7 @@ import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
 import type { DataLayout } from './data-layout.ts';
 import type { DatabaseKind } from './databases.ts';
 import type { LogSearch } from './log-signs.ts';
+import type { QuerySample } from './messages/top.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -323,6 +324,30 @@ export interface MemoryUse {
   freeSwapBytes?: number;
   /** Grows when the kernel kills any process for memory. */
   kills: number;
+}
+
+/** What some processes have used since they started. */
+export interface ProcessCounters {
+  /** Changes when the counters begin again. */
+  id: string;
+  /** As in `ProcessLoad`. */
+  service?: string;
+  process: string;
+  cpuMs: number;
+  diskWaitMs: number;
+  /** Now. */
+  memoryBytes: number;
+}
+
+/** After this time a sample of a database's queries has failed. */
+export const querySampleMs = 8_000;
+
+/** What `top` needs of a real host. */
+export interface MeasuredHost {
+  /** Of all services, and of the other programs that the host can tell apart. Never throws. */
+  processCounters(): ProcessCounters[];
+  /** Asks the service's running PostgreSQL, which starts programs. Only one call at a time. Throws ClusterError. */
+  sampleQueries(name: string): Promise<QuerySample>;
 }
 
 export interface ProbeResult {

@@ -70,6 +70,7 @@ export const proxyUnits = {
 export const eventsOf = ({ events }: ServicePaths, replica = ''): string => join(events, replica);
 export const checkSocketOf = ({ checkSocket }: ServicePaths, slot?: Slot): string =>
   slot === undefined ? checkSocket : checkSocket.replace(/sock$/, `${slot}.sock`);
+export const querySocketOf = ({ checkSocket }: ServicePaths): string => checkSocket.replace(/sock$/, 'queries.sock');
 /** Where a one-off command or a build waits for the daemon. */
 export const streamSocket = ({ checkSocket }: ServicePaths, id: string): string =>
   join(dirname(dirname(checkSocket)), 'runs', `${id}.sock`);

@@ -8,6 +8,7 @@ import {
   fakeProcessesDetail,
   fakeServiceDetail,
   fakeServices,
+  fakeTopView,
   fakeTrafficView,
 } from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
@@ -163,6 +164,7 @@ export function scene(count: number, moment: Moment = 'calm'): Session {
     show: async (name) => all.find((one) => one.name === name) ?? shop,
     schedules: async () => shop.schedules ?? [],
     traffic: async (name) => views.filter(({ service }) => name === undefined || name === service),
+    top: async () => fakeTopView({ from: ago(5), to: ago(0) }),
     plan: async ({ action }) => fakeDeployPlan({ action, target: release(7) }),
   });
   const serviceLogs: Session['serviceLogs'] = async ({ nodeId }, { cursor }) => {

@@ -211,6 +211,7 @@ export async function createFixture(): Promise<Fixture> {
           list: no,
           show: no,
           traffic: no,
+          top: no,
           askMembers: no,
           create: no,
           plan: no,

@@ -40,12 +40,15 @@ import { deploymentJob } from '../../services/job.ts';
 import type { LogSearch } from '../../services/log-signs.ts';
 import { clipped, tail, whyCode } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
+import { querySampleSchema } from '../../services/messages/top.ts';
 import type { JobStatus, LeftData, LogPage, RunStatus } from '../../services/messages.ts';
 import { hasOldPasta } from '../../services/network.ts';
 import { execCodeOfText } from '../../services/previous-texts.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import {
+  type MeasuredHost,
   type ProbeResult,
+  querySampleMs,
   quorumLimitsMs,
   type ServiceHost,
   type ServiceProcess,
@@ -78,6 +81,7 @@ import {
   eventsOf,
   logSignsSocket,
   logsSocket,
+  querySocketOf,
   queueUnit,
   replicaUnit,
   type ServicePaths,
@@ -95,6 +99,7 @@ import { measureUnits, sampleMemory } from './memory.ts';
 import { operatorsDropIns, stampBuildSettings, stampImageSettings } from './sandbox-settings.ts';
 import { createSignFollower } from './sign-follower.ts';
 import { createSocketUnits } from './socket-units.ts';
+import { readUnitCounters } from './unit-counters.ts';
 import { isStartingOrEnding } from './unit-program.ts';
 
 export interface SystemdHostDeps {
@@ -129,7 +134,7 @@ const quorumResponse = z.object({
   answer: z.object({ status: memberReport.shape.status, problem: clipped(300), output: tail }),
 });
 
-export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
+export function createSystemdHost(deps: SystemdHostDeps): ServiceHost & MeasuredHost {
   const { paths: host, clock, reserveBytes } = deps;
   const bootId = readBootId();
   const findSocketUnits = createSocketUnits();
@@ -153,6 +158,14 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const readVariables = createVariablesReader(send);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
+  /** The service of each. */
+  const adoptedUnits = (): Map<string, string> =>
+    new Map(
+      names().flatMap((name) => {
+        const unit = orElse(() => readAdoption(of(name).base), null)?.unit;
+        return unit === undefined ? [] : [[unit, name] as const];
+      }),
+    );
   const packaged: Parameters<typeof withAdoptedUnits>[0] = {
     names,
     baseOf: (name) => of(name).base,
@@ -202,13 +215,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       const hasCrashed = start?.exit?.how === 'itself' && start.incarnation === record.incarnation;
       return { ...record, ...seen, slot: record.slot, crashes: record.crashes + Number(hasCrashed) };
     },
-    memory() {
-      const adopted = names().flatMap((name) => {
-        const unit = orElse(() => readAdoption(of(name).base), null)?.unit;
-        return unit === undefined ? [] : [[unit, name] as const];
-      });
-      return measureUnits(systemctl, new Map(adopted));
-    },
+    memory: () => measureUnits(systemctl, adoptedUnits()),
     memoryUse: (name) => sampleMemory(name, recordedReplicas({ ...of(name), bootId })),
     databases,
     unexplainedKills: hasMemoryController() ? undefined : countMemoryKills,
@@ -323,7 +330,18 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return send(of(name), { verb, sealed, keys, publicKey } as QueueRequest);
     },
   };
-  return withAdoptedUnits(packaged, host, (name, request) => send(of(name), request));
+  return {
+    ...withAdoptedUnits(packaged, host, (name, request) => send(of(name), request)),
+    processCounters: () => readUnitCounters(adoptedUnits()),
+    async sampleQueries(name) {
+      if (hasPreviousPackage(host))
+        throw new ClusterError('refused', 'its package is too old', { next: 'run `claudecluster setup`' });
+      const unit = `claudecluster-query-sample@${name}`;
+      const answer = await callOnDemand(querySocketOf(of(name)), unit, {}, querySampleMs + startMs);
+      // The program runs as the service, so its answer is untrusted.
+      return querySampleSchema.parse(readAnswer(answer));
+    },
+  };
 }
 
 function createJobReader(

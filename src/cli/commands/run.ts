@@ -5,6 +5,7 @@ import { createTail } from '../../base/process-output.ts';
 import { checkServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { parseWhen } from '../../client/moment-option.ts';
 import { line } from '../../client/render/text.ts';
 import { adviseOnOutput } from '../../client/services/output-advice.ts';
 import { adviceOptionsOf, locateService } from '../../client/services/partial.ts';
@@ -17,7 +18,6 @@ import { isRunId } from '../../services/job.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
-import { parseWhen } from '../snapshots/moment-option.ts';
 import { prepareCopy } from '../snapshots/run-at.ts';
 
 /** The end of a failed command's output that is searched for a known error. */

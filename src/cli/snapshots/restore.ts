@@ -3,6 +3,7 @@ import { checkServiceName } from '../../base/service-names.ts';
 import { shellWord } from '../../base/shell.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { parseWhen } from '../../client/moment-option.ts';
 import { line } from '../../client/render/text.ts';
 import { idText, overlayLines, snapshotsDetail, snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
@@ -23,7 +24,6 @@ import {
   showing,
   start,
 } from './calls.ts';
-import { parseWhen } from './moment-option.ts';
 import { utcText } from './moment-text.ts';
 import { findLogin, installPackages } from './packages.ts';
 import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';

@@ -3,6 +3,7 @@
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DomainsView } from '../../deploy/domains/certificates/api.ts';
 import type { DeployPlan, ScheduleView, ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import type { TopView } from '../../ports/top.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
 import { fakeRecord, newVersion } from './documents.ts';
 
@@ -162,6 +163,46 @@ export function fakeDeployment(change: Partial<UpdateRecord> = {}): UpdateRecord
 }
 
 /** An hour of 600 requests a minute, of which 3 fail. */
+/** A missing index, and a held lock. */
+export function fakeTopView(change: Partial<TopView> = {}): TopView {
+  const peak = { cpuPercent: 97, at: '2026-02-17T14:58:00.000Z' };
+  const load = (cores: number, memoryBytes: number) => ({
+    cores,
+    cpuPercent: 50 * cores,
+    peak: { ...peak, cpuPercent: 50 * cores + 1 },
+    memoryBytes,
+  });
+  const requests = { requests: 1_204, failures: 0, p95Ms: 4_700, totalMs: 4_800_000 };
+  const blocker = { pid: 812, state: 'idle in transaction', forMs: 95_000, query: 'LOCK TABLE carts' };
+  return {
+    from: '2026-02-17T14:55:00.000Z',
+    to: '2026-02-17T15:00:00.000Z',
+    hosts: [{ nodeId: 'n1', ...load(1.92, 1.4e9), coresTotal: 2, memoryPercent: 71, diskPercent: 42 }],
+    services: [{ service: 'shop', ...load(1.86, 428e6), ...requests }],
+    processes: [
+      { nodeId: 'n1', service: 'shop', process: 'postgres', ...load(1.62, 240e6) },
+      { nodeId: 'n1', service: 'shop', process: 'web', ...load(0.24, 188e6) },
+    ],
+    others: [{ nodeId: 'n1', process: 'claudecluster', ...load(0.02, 120e6) }],
+    details: {
+      pages: [{ page: 'GET /orders/:id', ...requests, timePercent: 81 }],
+      queries: [{ query: 'SELECT * FROM items WHERE order_id = $1', calls: 1_204, meanMs: 3_900, timePercent: 97 }],
+      locks: [
+        {
+          nodeId: 'n1',
+          blocker,
+          waiting: [{ query: 'DELETE FROM carts WHERE id = ?', sessions: 3, longestMs: 12_000 }],
+        },
+      ],
+      running: [],
+      problems: [],
+    },
+    series: Array.from({ length: 60 }, (_, at) => ({ cores: at < 50 ? 0.2 : 1.86, memoryBytes: 428e6 })),
+    silent: [],
+    ...change,
+  };
+}
+
 export function fakeTrafficView(change: Partial<TrafficView> = {}): TrafficView {
   const responseMs = { median: 12, p95: 48 };
   const lastMinute = { requests: 600, failures: 3, perMinute: 600, errorPercent: 0.5, responseMs };
@@ -186,6 +227,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     list: async () => [],
     show: async (name) => fakeServiceDetail({ name }),
     traffic: async () => [],
+    top: async () => fakeTopView(),
     askMembers: async () => [],
     create: async () => undefined,
     plan: async ({ service, action }) => fakeDeployPlan({ service, action }),

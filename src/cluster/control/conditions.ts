@@ -1,6 +1,8 @@
 /** The conditions of the cluster and its nodes. deploy/views/conditions.ts adds those of services. Pure. */
+
 import { isNearlyFull } from '../../base/store-limits.ts';
-import type { Condition, ConditionCode, LowDisk, Severity } from '../../ports/conditions.ts';
+import type { Condition, ConditionCode, LowDisk, Pressure, Severity } from '../../ports/conditions.ts';
+import { backgroundProcesses } from '../../ports/top.ts';
 import { clockText } from '../update/refusals.ts';
 import { describeWait, waitCode } from '../update/waits.ts';
 import type { ClusterStatus, NodeStatusView } from './status.ts';
@@ -113,9 +115,10 @@ function* ofHealth(node: NodeStatusView, { update }: ClusterStatus): Generator<C
 
 function* ofHost(node: NodeStatusView, cluster: ClusterStatus): Generator<Condition> {
   const { update, release: committed } = cluster;
-  const { nodeId, status, release, trial, certificate, clockAheadMs, lowDisks = [] } = node;
+  const { nodeId, status, release, trial, certificate, clockAheadMs, lowDisks = [], pressures = [] } = node;
   const nodeIds = [nodeId];
   for (const disk of lowDisks) yield ofDisk(nodeId, disk);
+  for (const pressure of pressures) yield ofPressure(nodeId, pressure);
   if (node.rebootNeed !== undefined) {
     const [next, parts] = ['claudecluster nodes reboot --if-needed', { nodeIds, detail: node.rebootNeed }];
     yield condition(
@@ -166,4 +169,17 @@ function ofDisk(nodeId: string, { critical, ...values }: LowDisk): Condition {
   const parts = { nodeIds: [nodeId], detail: `${share}, ${left} left`, values };
   const summary = `the disk ${path} of ${nodeId} is low on ${what}`;
   return condition('node.disk-low', critical ? 'critical' : 'warning', summary, 'claudecluster status --disk', parts);
+}
+
+export const resourceNames: Record<string, string> = { cpu: 'the processor', memory: 'memory', disk: 'the disk' };
+
+/** Builds and snapshots have a low priority, so they are the ones that wait for the processor and the disk. */
+function ofPressure(nodeId: string, { resource, percent, service, process }: Pressure): Condition {
+  const user = service === undefined ? process : `${process} of ${service}`;
+  const givesWay = resource !== 'memory' && Object.values(backgroundProcesses).includes(process);
+  const summary = `the processes of ${nodeId} keep waiting for ${resourceNames[resource]}`;
+  const detail = `${percent} % of the time; the largest user is ${user}`;
+  const parts = { nodeIds: [nodeId], detail, values: { resource, percent, user } };
+  const next = service === undefined ? 'claudecluster top' : `claudecluster top ${service}`;
+  return condition('node.overloaded', givesWay ? 'info' : 'warning', summary, next, parts);
 }

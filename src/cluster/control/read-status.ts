@@ -128,6 +128,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
     ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
     ...(info.lowDisks && { lowDisks: info.lowDisks }),
+    ...(info.pressures && { pressures: info.pressures }),
     ...(info.rebootNeed && { rebootNeed: info.rebootNeed }),
     trial: null,
     healthy: info.healthy === true,

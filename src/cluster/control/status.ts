@@ -1,7 +1,7 @@
 /** The document of `status --json`, shared by the CLI, MCP and gRPC. */
 import type { ErrorDetail } from '../../errors.ts';
 import type { TrialView } from '../../ports/agent.ts';
-import type { LowDisk } from '../../ports/conditions.ts';
+import type { LowDisk, Pressure } from '../../ports/conditions.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
@@ -32,6 +32,8 @@ export interface NodeStatusView {
   lag?: number;
   /** Absent without any. */
   lowDisks?: LowDisk[];
+  /** Likewise. */
+  pressures?: Pressure[];
   /** Why its host needs a reboot, if it does. */
   rebootNeed?: string;
   healthy: boolean;

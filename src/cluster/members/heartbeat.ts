@@ -29,6 +29,7 @@ export type HeartbeatFields = Pick<
   | 'ingress'
   | 'certificate'
   | 'lowDisks'
+  | 'pressures'
   | 'rebootNeed'
   | 'services'
   | 'protocol'

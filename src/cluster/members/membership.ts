@@ -321,6 +321,7 @@ function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   if (live.healthy !== undefined) info.healthy = live.healthy;
   if (live.services !== undefined) info.services = live.services;
   if (live.lowDisks?.length) info.lowDisks = live.lowDisks;
+  if (live.pressures?.length) info.pressures = live.pressures;
   if (live.rebootNeed) info.rebootNeed = live.rebootNeed;
   if (live.host !== undefined) info.host = live.host;
   if (live.supervisorContract !== undefined) info.supervisorContract = live.supervisorContract;

@@ -3,11 +3,13 @@
  * records during an update: unknown fields are kept, missing fields have defaults, and an unknown value never hides a
  * node (P11).
  */
+
 import { isIP } from 'node:net';
 import { z } from 'zod';
 import { releaseRefSchema } from '../../base/release-ref.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { lowDisksSchema } from '../../services/messages/disks.ts';
+import { pressuresSchema } from '../../services/messages/top.ts';
 import { instancesSchema } from './instances.ts';
 
 /** The largest record that a voter accepts from a worker. */
@@ -88,6 +90,7 @@ export const nodeRecordSchema = z.looseObject({
   clockAheadMs: z.number().optional(),
   /** Absent without any. */
   lowDisks: lowDisksSchema.optional().catch(undefined),
+  pressures: pressuresSchema.optional().catch(undefined),
   rebootNeed: z.string().max(300).optional().catch(undefined),
   /** Its instances, by service. Absent if it has none. */
   services: instancesSchema.optional(),

@@ -1,6 +1,7 @@
 /** Turns the conditions of the cluster, and the long waits of an update, into notifications. Pure. */
+
 import { type Condition, describeCondition } from '../../ports/conditions.ts';
-import { clusterConditions } from '../control/conditions.ts';
+import { clusterConditions, resourceNames } from '../control/conditions.ts';
 import type { ClusterStatus } from '../control/status.ts';
 import { isDueToReboot, rebootingNode } from '../reboot/expected.ts';
 import { describeWait, waitCode } from '../update/waits.ts';
@@ -108,6 +109,10 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
       };
     case 'node.disk-low':
       return once(`${code} ${nodeId} ${data.path}`, conditionBegan(code, nodeId, condition));
+    case 'node.overloaded':
+      return condition.severity === 'info'
+        ? null
+        : once(`${code} ${nodeId} ${data.resource}`, conditionBegan(code, nodeId, condition));
     case 'node.reboot-needed':
       return condition.severity === 'info'
         ? null
@@ -119,23 +124,29 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
   }
 }
 
+const endedByStatus = ['node.disk-low', 'node.overloaded', 'node.old-release', 'node.reboot-needed'] as const;
+const isEndedByStatus = (code: string | undefined): code is (typeof endedByStatus)[number] =>
+  endedByStatus.some((one) => one === code);
+
 /**
  * The end of a condition that is stored without one, because it follows from the status.
  * Returns 'unknown' while the status cannot tell, and null for another key.
  */
 export function unstoredEnd(key: string, { nodes, update }: ClusterStatus): NotificationDraft | 'unknown' | null {
   const [code, nodeId = '', ...words] = key.split(' ');
-  if (code !== 'node.disk-low' && code !== 'node.old-release' && code !== 'node.reboot-needed') return null;
-  const [node, path] = [nodes.find((one) => one.nodeId === nodeId), words.join(' ')];
+  if (!isEndedByStatus(code)) return null;
+  const [node, about] = [nodes.find((one) => one.nodeId === nodeId), words.join(' ')];
   if (node?.status === 'offline' || (code === 'node.old-release' && (update || node?.trial))) return 'unknown';
   if (code === 'node.reboot-needed' && (node?.rebootNeed || update)) return 'unknown';
   const back = {
-    'node.disk-low': `the disk ${path} of ${nodeId} has room again`,
+    'node.disk-low': `the disk ${about} of ${nodeId} has room again`,
+    'node.overloaded': `the processes of ${nodeId} no longer wait for ${resourceNames[about] ?? about}`,
     'node.old-release': `${nodeId} runs the cluster's release again`,
     'node.reboot-needed': `${nodeId} no longer needs a reboot`,
   }[code];
   const text = node === undefined ? `${nodeId} has left, which ends ${code}` : back;
-  return { type: `${code}-ended`, subject: nodeId, text, data: { nodeId, ...(path && { path }) } };
+  const data = { nodeId, ...(about && { [code === 'node.disk-low' ? 'path' : 'resource']: about }) };
+  return { type: `${code}-ended`, subject: nodeId, text, data };
 }
 
 /** Notifications for nodes that joined or left. @param before the previous nodeIds; null if unknown */

@@ -135,6 +135,7 @@ const typesOf = (name: string): string[] => (received[name] ?? []).map(({ type }
 
 it.each([
   ['node.disk-low', { lowDisks: [{ path: '/my data', lacks: 'bytes', free: 1, total: 100, critical: false }] }],
+  ['node.overloaded', { pressures: [{ resource: 'cpu', percent: 97, service: 'shop', process: 'worker' }] }],
   ['node.old-release', { trial: null, release: { version: '0.6.0', buildHash: 'old' } }],
 ])('%s begins and ends once, despite a flap and a reboot, without a stored end', async (code, finding) => {
   lead(null, 3_000);

@@ -24,7 +24,7 @@ export interface GatherDeps {
   /** Throws ClusterError. */
   status(): Promise<ClusterStatus>;
   /** The nodes as this one last saw them, which costs no request. */
-  knownNodes(): Pick<NodeInfo, 'nodeId' | 'status' | 'healthy' | 'lowDisks'>[];
+  knownNodes(): Pick<NodeInfo, 'nodeId' | 'status' | 'healthy' | 'lowDisks' | 'pressures'>[];
 }
 
 /** A store transaction allows 128 operations. The next poll handles the rest. */
@@ -174,8 +174,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
     const same = new Set(members);
     const areHealthy = nodes.every(
-      ({ nodeId, status, healthy, lowDisks }) =>
-        same.has(nodeId) && !lowDisks && (mayRestart.has(nodeId) || (status !== 'offline' && healthy)),
+      ({ nodeId, status, healthy, lowDisks, pressures }) =>
+        same.has(nodeId) && !lowDisks && !pressures && (mayRestart.has(nodeId) || (status !== 'offline' && healthy)),
     );
     return areHealthy && nodes.length === members?.length;
   };

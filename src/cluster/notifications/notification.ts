@@ -19,6 +19,8 @@ export const notificationTypes = [
   'node.back',
   'node.disk-low',
   'node.disk-low-ended',
+  'node.overloaded',
+  'node.overloaded-ended',
   'node.reboot-needed',
   'node.reboot-needed-ended',
   'node.old-release',

@@ -105,6 +105,7 @@ function forViewers({ control, services }: LocalApi): PageClient {
       show: (name) => redacted(services.show(name)),
       schedules: (name) => redacted(services.schedules(name)),
       traffic: (name) => redacted(services.traffic(name)),
+      top: (request) => services.top({ ...request, withoutDetails: true }),
     },
     lastChanges: async () => [],
   };

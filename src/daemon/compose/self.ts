@@ -45,7 +45,7 @@ export interface SelfStatusDeps {
   draining(): boolean;
   written: HeartbeatLoop['written'];
   /** The node's instances and low disks. They never affect its health. */
-  instances(): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'rebootNeed'>;
+  instances(): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'pressures' | 'rebootNeed'>;
 }
 
 export function composeSelfStatus(

@@ -19,6 +19,9 @@ import { createRequestLog } from '../../agent/services/traffic/request-log.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
 import { createListSandboxes } from '../../agent/systemd/sandboxed-lists.ts';
+import { readWaits } from '../../agent/systemd/unit-counters.ts';
+import { createMachine, fullestDiskPercent } from '../../agent/top/readings.ts';
+import { createTopRecorder } from '../../agent/top/recorder.ts';
 import { openMovingData } from '../../api/move-call.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
@@ -54,7 +57,7 @@ export interface LocalServicesDeps {
 
 export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy' | 'totals'> {
   /** Its part of a node's record of at most `recordBytes`. */
-  heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'rebootNeed'>;
+  heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'pressures' | 'rebootNeed'>;
   /** What other nodes and clients call. */
   served: NodeServices;
   /** Starts the sandbox for a release that a client is about to pack. Never throws. */
@@ -125,7 +128,10 @@ export function composeServices(
     bootId: readBootId(),
     trafficFile: join(nodePaths(own).data, 'traffic.json'),
     findingsDir: join(nodePaths(own).data, 'findings'),
-    onRequest: requestLog.add,
+    onRequest(entry, release) {
+      requestLog.add(entry, release);
+      top.hear(entry);
+    },
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
@@ -148,6 +154,12 @@ export function composeServices(
     host.process(service) !== null || hasData(host.baseOf(service)) || mayFetch(nodeId, service);
   const disks = isInstalled(config) ? createInstalledDisks(hostPaths()) : createOwnDisks(supervisedLayout(base), clock);
   const diskWatch = createDiskWatch({ host: disks, clock, logger, reserveBytes, isBuilding: builds.isActive });
+  const top = createTopRecorder({
+    ...shared,
+    machine: createMachine(isInstalled(config) ? readWaits : undefined),
+    diskPercent: () => fullestDiskPercent(disks),
+    dir: join(nodePaths(own).data, 'top'),
+  });
   let scannedMs = clock.nowMs();
   const summaries: LocalServices['summaries'] = () => {
     // Root adopts and releases services without the daemon. Looking at each heartbeat needs no timer.
@@ -161,8 +173,12 @@ export function composeServices(
     summaries,
     expectUpload: releases.expectUpload,
     heartbeatFields(recordBytes) {
-      const [lowDisks, rebootNeed] = [diskWatch.lowDisks(), rebootHost?.need()];
-      const ofHost = { ...(lowDisks.length > 0 && { lowDisks }), ...(rebootNeed && { rebootNeed }) };
+      const [lowDisks, pressures, rebootNeed] = [diskWatch.lowDisks(), top.pressures(), rebootHost?.need()];
+      const ofHost = {
+        ...(lowDisks.length > 0 && { lowDisks }),
+        ...(pressures.length > 0 && { pressures }),
+        ...(rebootNeed && { rebootNeed }),
+      };
       return { ...ofHost, ...servicesField(summaries(), recordBytes - Buffer.byteLength(JSON.stringify(ofHost))) };
     },
     heldBy: node.heldBy,
@@ -170,6 +186,7 @@ export function composeServices(
     async run(signal) {
       void node.run(signal);
       void diskWatch.run(signal);
+      void top.run(signal);
       for (;;) {
         await clock.sleep(cleanUpMs, signal);
         if (signal.aborted) return;
@@ -179,7 +196,7 @@ export function composeServices(
       }
     },
     served: {
-      agent: node,
+      agent: { ...node, top: top.report },
       logs: async (query) => {
         if (query.requests) return requestLog.read(query);
         const deniedWrite = node.deniedWrite(query.service);

@@ -102,7 +102,7 @@ async function askHosts(deps: TrafficDeps, service?: string): Promise<{ views: T
 }
 
 /** A heartbeat alone does not make a node a host of the service. */
-function isHostOf({ name, hosts, running, adopted }: Definition, node: NodeInfo): boolean {
+export function isHostOf({ name, hosts, running, adopted }: Definition, node: NodeInfo): boolean {
   const isPlaced = matchesPlacement(hosts, node) || (running !== null && matchesPlacement(running.hosts, node));
   if (!isPlaced && !adopted?.some(({ nodeId }) => nodeId === node.nodeId)) return false;
   return !isOnline(node) || hasInstance(node, name) || summaryOf(node, name)?.site !== undefined;

@@ -2,6 +2,7 @@
  * Observes a service's PostgreSQL while a job runs, and checks what the job has left behind. It asks as the superuser,
  * who has reserved connections and whose queries no rehearsal counts. It reads no text of a query.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DatabaseSession, InvalidIndex, JobDatabase, LockWait } from '../../ports/job-database.ts';
 import { maxListed } from '../../services/job-database.ts';
@@ -10,6 +11,7 @@ import type { Launch } from '../launch.ts';
 import { copyName, isRebuilding } from './collations/affected.ts';
 import { rebuildSessions } from './collations/give-way.ts';
 import { createClient } from './load/client.ts';
+import { msSince, waitingBehind } from './locks.ts';
 
 export interface JobMonitor {
   /** Ends the monitor with a last check. After a failure, it first waits for the job's statements. Never rejects. */
@@ -36,8 +38,6 @@ const noticeableMs = 1_000;
 const answerMs = 5_000;
 /** The server needs up to `client_connection_check_interval` to notice that a client is gone. */
 const statementsEndMs = 8_000;
-
-const msSince = (time: string): string => `greatest(0, round(extract(epoch FROM now() - ${time}) * 1000))`;
 
 const activityQuery = `
   SELECT pid, ${msSince('coalesce(xact_start, backend_start)')} AS "ageMs", ${msSince('backend_start')} AS "sessionMs",
@@ -85,16 +85,9 @@ export function findLockWait(sessions: Activity[], jobMs: number): LockWait | nu
       awaits !== null && statementMs !== null && (awaits !== 'advisory' || statementMs < jobMs),
   );
   if (!waiting.some(({ statementMs }) => (statementMs ?? 0) >= noticeableMs)) return null;
-  const countBehind = (holder: Activity): number => {
-    const queue = new Set([holder.pid]);
-    for (const pid of queue) {
-      for (const one of waiting) if (!queue.has(one.pid) && one.blockedBy.includes(pid)) queue.add(one.pid);
-    }
-    return queue.size - 1;
-  };
   const [holder] = sessions
     .filter((one) => !waiting.includes(one))
-    .map((one) => ({ ...one, behind: countBehind(one) }))
+    .map((one) => ({ ...one, behind: waitingBehind(one.pid, waiting).length }))
     .sort((one, other) => other.behind - one.behind || other.ageMs - one.ageMs);
   // Without a holder, the lock was just released, or PostgreSQL is about to resolve a deadlock.
   if (holder === undefined || holder.behind === 0) return null;

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { freemem, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { isSameProcess, readBootId } from '../../base/boot.ts';
+import { isSameProcess, readBootId, statFields, tickMs } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
 import { errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
 import { exchangeLine } from '../../base/line-socket.ts';
@@ -22,7 +22,7 @@ import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
-import { slots } from '../../ports/services.ts';
+import { slots, webProcess } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
@@ -30,11 +30,24 @@ import { dataRoot, listData } from '../../services/data.ts';
 import { byKind, type Engine, engines, hasFiles, pidFileOf } from '../../services/databases.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { listenersBeside } from '../../services/inner-network.ts';
+import { processOf } from '../../services/log-sources.ts';
 import { hasOldPasta, pastaFiles } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
 import { execCodeOfText } from '../../services/previous-texts.ts';
-import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
-import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
+import {
+  countMemoryKills,
+  membersOf,
+  type ProcessRow,
+  scanProcesses,
+  sharedUsageBytes,
+  usageOf,
+} from '../../services/process-tracking.ts';
+import {
+  type MeasuredHost,
+  type ProcessCounters,
+  quorumLimitsMs,
+  type ServiceHost,
+} from '../../services/service-host.ts';
 import { mountsIn } from '../../services/volumes.ts';
 import { findWrittenFiles } from '../../services/written-files.ts';
 import { readBuildEnd } from './builds.ts';
@@ -62,14 +75,39 @@ const startTimeoutMs = 30_000;
 const seenMs = 100;
 const startRetryMs = 5_000;
 
+/** The first of the processes has the memory of all, because they may share it. */
+function countersOf(owner: Pick<ProcessCounters, 'service' | 'process'>, rows: ProcessRow[]): ProcessCounters[] {
+  return rows.map(({ pid, startTime }, at) => {
+    const { 11: userTicks = 0, 12: systemTicks = 0 } = statFields(pid) ?? [];
+    const cpuMs = tickMs * (Number(userTicks) + Number(systemTicks));
+    const memoryBytes = at === 0 ? sharedUsageBytes(rows.map((row) => row.pid)) : 0;
+    return { id: `${pid} ${startTime}`, ...owner, cpuMs, diskWaitMs: 0, memoryBytes };
+  });
+}
+
 /** The service supervisor starts at the first request, or when the node turns out to have services. */
-export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
+export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost & MeasuredHost {
   const { clock, keepReleases = 3 } = deps;
   const base = resolve(deps.base);
   const bootId = readBootId();
   const pathsOf = (name: string) => servicePaths(base, name);
   const databasePortOf = (name: string, { field }: Engine): number | undefined =>
     claimedPort(...claimOf(base, `${name}/${field}`)) ?? undefined;
+  /** With the name of each in the manifest. */
+  const processesOf = (name: string, table: ProcessRow[]): Map<ProcessRow, string> => {
+    const replicas = [undefined, ...slots, ...readReplicas({ base: pathsOf(name).base, bootId }).keys()];
+    const membersWithName = (replica: string | undefined) =>
+      membersOf(recordedFamily(pathsOf(name), replica), table).map(
+        (row) => [row, processOf(replica ?? webProcess)] as const,
+      );
+    return new Map(replicas.flatMap(membersWithName));
+  };
+  const serverOf = (name: string, engine: Engine, scan: () => ProcessRow[]): ProcessRow[] => {
+    if (!orElse(() => hasFiles(engine, pathsOf(name).state), false)) return [];
+    // A server may overwrite its environment, and with it the mark.
+    const pid = Number.parseInt(readOrEmpty(pidFileOf(engine, pathsOf(name).state)) ?? '', 10);
+    return scan().filter((row) => row.pid === pid || row.parent === pid);
+  };
   const { ensureRunning, ask, askFor } = createClient({ ...deps, base });
   return {
     names() {
@@ -102,21 +140,32 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     },
     async memory() {
       const table = scanProcesses();
-      const bytesOf = (name: string): number => {
-        const replicas = [undefined, ...slots, ...readReplicas({ base: pathsOf(name).base, bootId }).keys()];
-        const members = replicas.flatMap((replica) => membersOf(recordedFamily(pathsOf(name), replica), table));
-        return usageOf([...new Set(members)]).usedBytes;
-      };
+      const bytesOf = (name: string): number => usageOf([...processesOf(name, table).keys()]).usedBytes;
       return new Map(serviceNames(base).map((name) => [name, bytesOf(name)]));
+    },
+    processCounters() {
+      const services = serviceNames(base);
+      const table = services.length === 0 ? [] : scanProcesses();
+      return services.flatMap((service) => {
+        const own = [...orElse(() => processesOf(service, table), new Map<ProcessRow, string>())];
+        return [
+          ...own.flatMap(([row, process]) => countersOf({ service, process }, [row])),
+          ...engines.flatMap((engine) =>
+            countersOf(
+              { service, process: engine.kind },
+              serverOf(service, engine, () => table),
+            ),
+          ),
+        ];
+      });
+    },
+    async sampleQueries(name) {
+      const { sampleQueries } = await import('../../sandbox/postgres/queries/sample.ts');
+      return sampleQueries(pathsOf(name).state);
     },
     databases: byKind((engine) => ({
       port: (name) => databasePortOf(name, engine),
-      processes(name) {
-        if (!orElse(() => hasFiles(engine, pathsOf(name).state), false)) return [];
-        // A server may overwrite its environment, and with it the mark.
-        const pid = Number.parseInt(readOrEmpty(pidFileOf(engine, pathsOf(name).state)) ?? '', 10);
-        return scanProcesses().flatMap((row) => (row.pid === pid || row.parent === pid ? row.pid : []));
-      },
+      processes: (name) => serverOf(name, engine, scanProcesses).map(({ pid }) => pid),
       memoryKills: countMemoryKills,
       marks: (name) => pathsOf(name).base,
       log: supervisorPaths(base).log,

@@ -60,7 +60,7 @@ function overview() {
     const once = vi.fn();
     live.follow({ ...response, once } as never, { page }, (polled) => {
       const list = polled instanceof Error ? polled : polled.services.list;
-      return { figures: list instanceof Error ? list.message : `${list?.traffic.views.length} views` };
+      return { figures: list instanceof Error ? list.message : `${list?.traffic.value?.length ?? 0} views` };
     });
     return once.mock.calls[0]?.[1];
   };

@@ -242,9 +242,10 @@ function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
   const services: LiveClient['services'] = {
     list: () => ask((one) => one.services.list()),
     show: (name) => ask((one) => one.services.show(name)),
-    // The page works without these two, so a denial must not end it. A session may never list schedules.
+    // The page works without these, so a denial must not end it. A session may never list schedules.
     schedules: (name) => first().services.schedules(name),
     traffic: (name) => first().services.traffic(name),
+    top: (request) => first().services.top(request),
   };
   return { control, services };
 }

@@ -45,13 +45,13 @@ function servicesOf(list: ServiceList | ClusterError): Tree {
   const rows = all
     .map((service): Row => {
       const own = {
-        traffic: traffic.views.find((one) => one.service === service.name),
+        traffic: traffic.value?.find((one) => one.service === service.name),
         running: running.find((one) => one.service === service.name),
       };
       return { service, ...own, state: stateOf(service, own.running) };
     })
     .sort((one, other) => rankOf(one) - rankOf(other));
-  const spanMs = spanMsOf(traffic.views);
+  const spanMs = spanMsOf(traffic.value ?? []);
   const heads = ['Service', 'State', 'Version', 'Requests', 'Last change'];
   return html`<div class="title"><h1>Services</h1><p>${summaryOf(rows)}</p></div>
     <div class="card flush"><table class="services">
@@ -102,7 +102,7 @@ function rowOf({ service, state, traffic, running }: Row, spanMs: number): Tree 
 }
 
 /** Says what the figures lack. */
-export function gapsOf({ views, problem }: Traffic): Tree {
+export function gapsOf({ value: views = [], problem }: Traffic): Tree {
   const silent = listText([...new Set(views.flatMap((view) => view.silent))]);
   const uncounted = uncountedText({ uncounted: views.flatMap((view) => view.uncounted ?? []) });
   const lacking = silent && `The figures lack ${silent}, which did not respond.`;

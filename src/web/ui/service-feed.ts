@@ -1,18 +1,23 @@
 /** Reads what open pages show of services, and nothing that nobody looks at. */
+
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
 import { asClusterError, type ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { TopView } from '../../ports/top.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
 
 export type Topic = { page: 'overview' | 'cluster' } | { page: 'service'; name: string };
 
-export interface Traffic {
-  views: TrafficView[];
-  /** Why there are no figures; '' if there are. */
+/** What the hosts have reported. */
+export interface Figures<T> {
+  value?: T;
+  /** Why there are none; '' if there are. */
   problem: string;
 }
+
+export type Traffic = Figures<TrafficView[]>;
 
 export interface ServiceList {
   all: ServiceView[];
@@ -26,6 +31,7 @@ export interface ServiceReading {
   /** Of the running deployment, or else the last one. */
   record: UpdateRecord | null;
   traffic: Traffic;
+  top: Figures<TopView>;
 }
 
 /** Has only the topics that were asked for. */
@@ -37,43 +43,47 @@ export interface ServicesSnapshot {
 
 export interface ServiceSource {
   control: Pick<Control, 'getUpdate'>;
-  services: Pick<ServiceControl, 'list' | 'show' | 'schedules' | 'traffic'>;
+  services: Pick<ServiceControl, 'list' | 'show' | 'schedules' | 'traffic' | 'top'>;
 }
 
-/** Each request for figures reaches all hosts. */
-const trafficRefreshMs = 4_000;
+/** Each request for figures reaches all hosts, and one for `top` also their databases. */
+const refreshMs = { traffic: 4_000, top: 10_000 };
 /** A silent host delays the figures. The page waits this long for the first ones, and never for later ones. */
-const trafficWaitMs = 1_000;
+const firstWaitMs = 1_000;
 /** Older figures are not shown as those of the last minute. */
-const trafficKeptMs = 30_000;
+const keptMs = 30_000;
 
-function createTrafficReader({ services }: ServiceSource, clock: Clock): (service?: string) => Promise<Traffic> {
-  const cache = new Map<string | undefined, { known?: Traffic; atMs: number; asking: Promise<void> | null }>();
-  const ask = async (service?: string): Promise<Traffic> => {
+function createFiguresReader<Name, T>(
+  read: (service: Name) => Promise<T>,
+  everyMs: number,
+  clock: Clock,
+): (service: Name) => Promise<Figures<T>> {
+  const cache = new Map<Name, { known?: Figures<T>; atMs: number; asking: Promise<void> | null }>();
+  const ask = async (service: Name): Promise<Figures<T>> => {
     try {
-      return { views: await services.traffic(service), problem: '' };
+      return { value: await read(service), problem: '' };
     } catch (thrown) {
-      return { views: [], problem: `No figures: ${asClusterError(thrown).message}.` };
+      return { problem: `No figures: ${asClusterError(thrown).message}.` };
     }
   };
   return async (service) => {
     for (const [key, old] of cache) {
-      if (clock.nowMs() - old.atMs > trafficKeptMs) cache.delete(key);
+      if (clock.nowMs() - old.atMs > keptMs) cache.delete(key);
     }
     const entry = cache.get(service) ?? { atMs: clock.nowMs(), asking: null };
     const isFirst = !cache.has(service);
     cache.set(service, entry);
-    if (entry.asking === null && (isFirst || clock.nowMs() - entry.atMs >= trafficRefreshMs)) {
+    if (entry.asking === null && (isFirst || clock.nowMs() - entry.atMs >= everyMs)) {
       entry.asking = ask(service).then(
         (known) => void Object.assign(entry, { known, atMs: clock.nowMs(), asking: null }),
       );
     }
     if (isFirst) {
       const answered = new AbortController();
-      await Promise.race([entry.asking, clock.sleep(trafficWaitMs, answered.signal)]);
+      await Promise.race([entry.asking, clock.sleep(firstWaitMs, answered.signal)]);
       answered.abort();
     }
-    return entry.known ?? { views: [], problem: 'Waiting for the figures of the hosts…' };
+    return entry.known ?? { problem: 'Waiting for the figures of the hosts…' };
   };
 }
 
@@ -83,26 +93,32 @@ export function createServiceReader(
   clock: Clock,
 ): (topics: Topic[]) => Promise<ServicesSnapshot> {
   const { services, control } = source;
-  const trafficOf = createTrafficReader(source, clock);
+  const trafficOf = createFiguresReader((service?: string) => services.traffic(service), refreshMs.traffic, clock);
+  const topOf = createFiguresReader(
+    (service: string) => services.top({ service, withHour: true }),
+    refreshMs.top,
+    clock,
+  );
   const recordOf = (id: string): Promise<UpdateRecord | null> => control.getUpdate(id).catch(() => null);
 
   const readList = async (isWhole: boolean): Promise<ServiceList> => {
     const all = await services.list();
-    if (all.length === 0 || !isWhole) return { all, running: [], traffic: { views: [], problem: '' } };
+    if (all.length === 0 || !isWhole) return { all, running: [], traffic: { problem: '' } };
     const ids = all.flatMap(({ deployment }) => (deployment?.endedAt === '' ? [deployment.id] : []));
-    const [traffic, records] = await Promise.all([trafficOf(), Promise.all(ids.map(recordOf))]);
+    const [traffic, records] = await Promise.all([trafficOf(undefined), Promise.all(ids.map(recordOf))]);
     return { all, running: records.flatMap((record) => (record?.endedAt === '' ? record : [])), traffic };
   };
 
   const readOne = async (name: string): Promise<ServiceReading> => {
     const detail = await services.show(name);
-    const [traffic, record, schedules] = await Promise.all([
+    const [traffic, top, record, schedules] = await Promise.all([
       trafficOf(name),
+      topOf(name),
       detail.deployment && recordOf(detail.deployment.id),
       // `show` has only the latest run of each schedule, and a voter's session gets no more.
       detail.schedules && services.schedules(name).catch(() => undefined),
     ]);
-    return { service: schedules ? { ...detail, schedules } : detail, record, traffic };
+    return { service: schedules ? { ...detail, schedules } : detail, record, traffic, top };
   };
 
   return async (topics) => {

@@ -1,4 +1,5 @@
 /** The page of one service: its state, what is changing, its last hour, and then its parts (service-tables.ts). */
+
 import { shorten } from '../../base/shorten.ts';
 import { formatBytes } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
@@ -11,7 +12,7 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { ClusterError } from '../../errors.ts';
 import { percentOf } from '../../services/errors.ts';
-import { hourCharts } from './charts.ts';
+import { hourCharts, spanMsOf } from './charts.ts';
 import { deploymentCard } from './deployment-card.ts';
 import {
   type Access,
@@ -31,11 +32,13 @@ import type { PlotSpec } from './plot-spec.ts';
 import type { ServiceReading } from './service-feed.ts';
 import { countText, errorShare, responseText, stateOf } from './service-state.ts';
 import { certificatesCard, historyCard, hostsCard, jobsCard, snapshotsCard } from './service-tables.ts';
+import { loadCharts, topCard } from './top-card.ts';
 
 const sections = [
   'service',
   'deployment',
   'traffic',
+  'top',
   'deployments',
   'hosts',
   'logs',
@@ -69,7 +72,7 @@ function isNotable(service: ServiceView, record: UpdateRecord): boolean {
 export function serviceParts(name: string, reading: ServiceReading | ClusterError, given: Access | null): Parts {
   if (reading instanceof Error) return unreadableParts(name, reading);
   const { service, record, traffic } = reading;
-  const [view] = traffic.views;
+  const [view] = traffic.value ?? [];
   // Only operators change a service that runs as root.
   const access = given?.isOperator || !service.nodes.some(({ adopted }) => adopted?.asRoot) ? given : null;
   return {
@@ -77,6 +80,7 @@ export function serviceParts(name: string, reading: ServiceReading | ClusterErro
     deployment: () =>
       record && isNotable(service, record) ? deploymentCard(record, { service, access, traffic: view }) : null,
     traffic: () => trafficCard(reading),
+    top: () => topCard(name, reading.top),
     deployments: () => historyCard(service, access),
     hosts: () => hostsCard(service, view),
     logs: () => logsCard(name, given),
@@ -116,18 +120,22 @@ function markOf(entry: HistoryEntry): PlotSpec['marks'][number] {
   return { time: Date.parse(entry.startedAt) / 1_000, label: markLabel(entry) + (isBad ? end : ''), hasFailed: isBad };
 }
 
-function trafficCard({ service, traffic }: ServiceReading): Tree {
+function trafficCard({ service, traffic, top }: ServiceReading): Tree {
   const { urls = [] } = service;
-  const [view] = traffic.views;
+  const [view] = traffic.value ?? [];
   if (view === undefined) return card('Traffic', gapsOf(traffic));
   const { lastMinute, lastHour, memoryBytes } = view;
   const more = databaseMemoryOf(view).map(({ name, bytes }) => `${name}: ${formatBytes(bytes)} more`);
   const note = more.join(', ') || 'on all hosts';
   const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), note] as const;
+  const marks = historyOf(service)
+    .filter(({ kind }) => kind !== 'straggler')
+    .map(markOf);
+  const load = top.value ? loadCharts(top.value, urls.length === 0 ? undefined : spanMsOf([view]), marks) : null;
   if (urls.length === 0)
     return card(
       'Usage',
-      html`${facts([memory])}<small>Requests are counted for services with a <code>domain</code>.</small>${gapsOf(traffic)}`,
+      html`${facts([memory])}${load}<small>Requests are counted for services with a <code>domain</code>.</small>${gapsOf(traffic)}`,
     );
   const figures = facts([
     ['Requests', `${countText(lastMinute.perMinute)}/min`, `${countText(lastHour.requests)} in the hour`],
@@ -135,15 +143,9 @@ function trafficCard({ service, traffic }: ServiceReading): Tree {
     ['Response time', responseText(lastMinute, 'median'), `p95: ${responseText(lastMinute, 'p95')}`],
     memory,
   ]);
-  const charts = hourCharts(
-    view,
-    historyOf(service)
-      .filter(({ kind }) => kind !== 'straggler')
-      .map(markOf),
-  );
   return card(
     'Traffic',
-    [figures, charts, gapsOf(traffic)],
+    [figures, hourCharts(view, marks), load, gapsOf(traffic)],
     aside('Figures of the last minute, charts of the last hour'),
   );
 }

@@ -11,6 +11,7 @@ import {
   fakeQuorumDetail,
   fakeServiceDetail,
   fakeServices,
+  fakeTopView,
   fakeTrafficView,
 } from '../../client/testing/services.ts';
 import { fakeSnapshotsView } from '../../client/testing/snapshots.ts';
@@ -230,6 +231,17 @@ describe('the page of a service', () => {
     const fresh = { ...fakeDeployment().target, lastHour, lastMinute: { ...lastHour, requests: 60, failures: 12 } };
     services.traffic = async () => [fakeTrafficView({ releases: [fresh, ...releases] })];
     expect(await text(shopPath)).toMatch(/1.8.0 current, 90 % .* 600 Errors 0.5 %.*1.9.0 new, 10 % .* 60 Errors 20 %/);
+  });
+
+  it('shows what takes the time, and the text of a query stays text', async () => {
+    expect(await siteOf([fakeServiceDetail()]).text(shopPath)).toMatch(
+      /postgres.*81 %.*812 holds a lock.*GET \/orders\/:id.*FROM items/,
+    );
+    const { markup, services } = siteOf([fakeServiceDetail()]);
+    const { details } = fakeTopView();
+    const queries = [{ query: 'TABLE "<img src=x> `id`"', calls: 1, meanMs: 1, timePercent: 100 }];
+    services.top = async () => fakeTopView(details && { details: { ...details, queries } });
+    expect(await markup(shopPath)).toMatch(/&lt;img src=x\S* `id`/);
   });
 
   const canary = { nodeId: null, code: 'operator', what: 'an operator to resume', seen: '', waitedMs: 0, atMostMs: 0 };

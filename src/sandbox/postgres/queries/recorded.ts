@@ -50,12 +50,19 @@ const textBytesMax = 16 * 2 ** 20;
 const baselineFile = (state: string): string => join(postgresRoot(state), 'claudecluster-baseline.json');
 const rehearsedFile = (state: string): string => join(postgresRoot(state), 'claudecluster-rehearsed.json');
 
-/** The extension exists only within this transaction, and in no database of the application. */
-const statisticsScript = (withTexts: boolean): string => `BEGIN;
+/**
+ * Returns a script in which `query` finds the extension in the schema :home. It exists only within this transaction, and
+ * in no database of the application.
+ */
+export const withStatistics = (query: string): string => `BEGIN;
   SET LOCAL lock_timeout = '5s';
   CREATE SCHEMA IF NOT EXISTS claudecluster;
   CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA claudecluster;
   SELECT extnamespace::regnamespace AS home FROM pg_extension WHERE extname = 'pg_stat_statements' \\gset
+  ${query};
+  ROLLBACK;`;
+
+const statisticsQuery = (withTexts: boolean): string => `
   SELECT json_build_object(
     'resetAtMs', (SELECT floor(1000 * extract(epoch FROM stats_reset)) FROM :home.pg_stat_statements_info),
     'entries', coalesce(json_agg(entry), '[]'))
@@ -64,13 +71,13 @@ const statisticsScript = (withTexts: boolean): string => `BEGIN;
       CASE WHEN sum(octet_length(query)) OVER (ORDER BY octet_length(query)) <= ${textBytesMax} THEN query END AS text
     FROM :home.pg_stat_statements(${withTexts}) JOIN pg_database ON oid = dbid
     WHERE userid = '${applicationName}'::regrole AND toplevel AND calls > 0 AND datname !~ '^${applicationName}_before_'
-  ) entry;
-  ROLLBACK;`;
+  ) entry`;
 
-async function readStatistics(server: Client, withTexts: boolean): Promise<Statistics | null> {
-  const isLoaded = await server.sql("SELECT 1 FROM pg_settings WHERE name = 'pg_stat_statements.max'");
-  return isLoaded && server.major >= 14 ? JSON.parse(await server.sql(statisticsScript(withTexts))) : null;
-}
+const isLoaded = async (server: Client): Promise<boolean> =>
+  server.major >= 14 && (await server.sql("SELECT 1 FROM pg_settings WHERE name = 'pg_stat_statements.max'")) !== '';
+
+const readStatistics = async (server: Client, withTexts: boolean): Promise<Statistics> =>
+  JSON.parse(await server.sql(withStatistics(statisticsQuery(withTexts))));
 
 /** The user may have dropped or closed a database. */
 async function noteNamesFor(state: string, server: Client, { entries }: Statistics): Promise<Recorded['renamed']> {
@@ -89,21 +96,29 @@ async function noteNamesFor(state: string, server: Client, { entries }: Statisti
 export async function takeBaseline(state: string, signal: AbortSignal): Promise<void> {
   const server = createClient(state, signal);
   const atMs = Date.now();
-  const statistics = await readStatistics(server, false);
+  const statistics = (await isLoaded(server)) ? await readStatistics(server, false) : null;
   const counters = statistics?.entries.map(({ id, calls }) => `${id} ${calls}`) ?? null;
   writeJsonAtomic(baselineFile(state), { v: 1, atMs, counters }, createDisk());
   if (statistics !== null) await noteNamesFor(state, server, statistics);
   if (addMissingDefaults(state)) await server.sql('SELECT pg_reload_conf()');
 }
 
-async function explainMissingModule(state: string, server: Client): Promise<Unrecorded> {
+export type Obstacle = Extract<Unrecorded, 'no-module' | 'own-modules' | 'awaits-restart' | 'turned-off'>;
+
+/** It has no row if the module is not loaded. */
+const isTurnedOff = `SELECT current_setting('pg_stat_statements.track') = 'none' OR current_setting('compute_query_id') = 'off'
+  FROM pg_settings WHERE name = 'pg_stat_statements.max'`;
+
+/** Returns null if the server records its queries. Throws ClusterError. */
+export async function whyUnrecorded(state: string, server: Client): Promise<Obstacle | null> {
+  const isOff = server.major >= 14 ? await server.sql(isTurnedOff) : '';
+  if (isOff !== '') return isOff === 't' ? 'turned-off' : null;
   if (!canRecordQueries(programsFor(state))) return 'no-module';
   const isListed = await server.sql(`SELECT setting ~ 'pg_stat_statements' FROM pg_file_settings
     WHERE name = 'shared_preload_libraries' ORDER BY seqno DESC LIMIT 1`);
   return isListed === 'f' ? 'own-modules' : 'awaits-restart';
 }
 
-const isTurnedOff = `SELECT current_setting('pg_stat_statements.track') = 'none' OR current_setting('compute_query_id') = 'off'`;
 const setOf = (stored: unknown): Set<unknown> => new Set(Array.isArray(stored) ? stored : []);
 
 /**
@@ -113,10 +128,10 @@ const setOf = (stored: unknown): Set<unknown> => new Set(Array.isArray(stored) ?
  */
 export async function readRecording(state: string, release: string | null, signal: AbortSignal): Promise<Recording> {
   const server = createClient(state, signal);
-  const statistics = await readStatistics(server, true);
-  if (statistics === null) return { unrecorded: await explainMissingModule(state, server) };
-  if ((await server.sql(isTurnedOff)) === 't') return { unrecorded: 'turned-off' };
+  const unrecorded = await whyUnrecorded(state, server);
+  if (unrecorded !== null) return { unrecorded };
 
+  const statistics = await readStatistics(server, true);
   const renamed = await noteNamesFor(state, server, statistics);
   const baseline = readFields(baselineFile(state));
   const baselineMs = isCount(baseline.atMs) ? baseline.atMs : 0;

@@ -1,7 +1,7 @@
-/** Reads the value of `--at` for `restore` and `run`, as people type it or paste it from a log. Pure. */
-import { ClusterError } from '../../errors.ts';
-import type { When } from '../../ports/moments.ts';
-import { ageMsMax } from '../../services/rounds/sources-format.ts';
+/** Reads the value of `--at`, `--since` or `--until`, as people type it or paste it from a log. Pure. */
+import { ClusterError } from '../errors.ts';
+import type { When } from '../ports/moments.ts';
+import { ageMsMax } from '../services/rounds/sources-format.ts';
 
 const unitsMs: [RegExp, number][] = [
   [/^(s|secs?|seconds?)$/i, 1_000],
@@ -131,7 +131,7 @@ function inZone(time: Temporal.PlainDateTime, zone: string): number {
 }
 
 /** Returns milliseconds since 1970. */
-function readInstant(text: string, nowMs: number, localZone: string): number {
+function readInstant(text: string, nowMs: number, localZone: string, option: string): number {
   if (/^@?\d{10}(\.\d+)?$/.test(text)) return Math.floor(Number(text.replace('@', '')) * 1000);
   if (/^\d{13}$/.test(text)) return Number(text);
   if (/^-?\d+(\.\d+)?$/.test(text)) throw new Unreadable('is a number without a unit');
@@ -141,7 +141,7 @@ function readInstant(text: string, nowMs: number, localZone: string): number {
   const found = timePattern.exec(expanded)?.groups;
   if (found === undefined) {
     if (!/^(today|yesterday)$/i.test(text)) readDate(text, nowMs);
-    throw new Unreadable('has no time of day', `put date and time in one pair of quotes, as in --at ${example}`);
+    throw new Unreadable('has no time of day', `put date and time in one pair of quotes, as in ${option} ${example}`);
   }
   // `date` and git print the year after the time.
   const words = (found.rest ?? '').trim().split(' ');
@@ -155,15 +155,31 @@ function readInstant(text: string, nowMs: number, localZone: string): number {
  * An age stays one, because the cluster's clock decides. Throws ClusterError 'usage', which names the cause.
  * @param now ISO 8601. It only gives the year to a date without one
  */
-export function parseWhen(given: string, now: string, localZone: string = Temporal.Now.timeZoneId()): When {
+export function parseWhen(
+  given: string,
+  now: string,
+  localZone: string = Temporal.Now.timeZoneId(),
+  option = '--at',
+): When {
   const text = tidy(given);
   try {
     if (/^(latest|now)$/i.test(text)) return { kind: 'latest' };
     const ageMs = /^\d{8}T|^\d+ ?[a-z]+ \d{4}/i.test(text) ? null : readAge(text);
     if (ageMs !== null) return { kind: 'age', ageMs };
-    return { kind: 'time', at: new Date(readInstant(text, Date.parse(now), localZone)).toISOString() };
+    return { kind: 'time', at: new Date(readInstant(text, Date.parse(now), localZone, option)).toISOString() };
   } catch (thrown) {
     if (!(thrown instanceof Unreadable)) throw thrown;
-    throw new ClusterError('usage', `the value of --at ${thrown.message}`, { seen: given, next: thrown.next });
+    throw new ClusterError('usage', `the value of ${option} ${thrown.message}`, { seen: given, next: thrown.next });
   }
+}
+
+/** Throws like `parseWhen`. */
+export function parsePeriod(
+  { since, until }: { since?: string | undefined; until?: string | undefined },
+  now: string,
+): { since?: When; until?: When } {
+  return {
+    ...(since !== undefined && { since: parseWhen(since, now, undefined, '--since') }),
+    ...(until !== undefined && { until: parseWhen(until, now, undefined, '--until') }),
+  };
 }

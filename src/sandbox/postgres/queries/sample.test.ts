@@ -1,0 +1,83 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { removeDir, tempDir } from '../../../../test/support/temp.ts';
+import { waitFor } from '../../../../test/support/wait.ts';
+import { querySampleSchema } from '../../../services/messages/top.ts';
+import { clientVariables } from '../../../services/postgres.ts';
+import { type Server, startServer } from '../server.ts';
+import { sampleQueries } from './sample.ts';
+
+const state = tempDir('sample');
+const slowly = { timeout: 120_000 };
+const patiently = { timeoutMs: 60_000 };
+let server: Server;
+
+const psql = (input: string, user = 'app'): string =>
+  execFileSync(join(server.bin, 'psql'), ['-XqAt', '-vON_ERROR_STOP=1'], {
+    input,
+    env: clientVariables(state, user),
+    encoding: 'utf8',
+  }).trim();
+
+function openSession(sql: string) {
+  const session = spawn(join(server.bin, 'psql'), ['-Xq'], { env: clientVariables(state), stdio: 'pipe' });
+  session.stdin.write(`${sql}\n`);
+  onTestFinished(() => void session.kill());
+}
+
+const sample = async () => querySampleSchema.parse(await sampleQueries(state));
+const calls = async () => (await sample()).queries?.slowest.map((one) => [one.query, one.calls]);
+
+beforeAll(async () => {
+  server = await startServer(state, { settings: { fsync: 'off' } });
+  psql('CREATE TABLE carts (id int, token text)');
+  psql('CREATE EXTENSION pg_stat_statements', 'postgres');
+}, 120_000);
+afterAll(() => server.stop().finally(() => removeDir(state)));
+
+it("a sample has the queries since the last one, and leaves the user's statistics alone", slowly, async () => {
+  const count = (times: number) => psql('SELECT count(*) FROM carts WHERE id = 7;'.repeat(times));
+  const counted = 'SELECT count(*) FROM carts WHERE id = $1';
+  count(3);
+  psql('SELECT pg_sleep(0.1)');
+  expect(await calls()).toEqual([
+    ['SELECT pg_sleep($1)', 1],
+    [counted, 3],
+  ]);
+  count(2);
+  expect(await calls()).toEqual([[counted, 2]]);
+  expect(await calls()).toEqual([]);
+  expect(psql("SELECT calls FROM pg_stat_statements WHERE query ~ 'FROM carts'", 'postgres')).toBe('5');
+
+  psql('SELECT pg_stat_statements_reset()', 'postgres');
+  count(1);
+  expect(await calls()).toEqual([[counted, 1]]);
+});
+
+it('a sample names the session at the head of a queue, without the values of any query', slowly, async () => {
+  const waiting = async () => (await sample()).locks.flatMap((lock) => lock.waiting);
+  openSession("BEGIN; INSERT INTO carts VALUES (1, 'secret');");
+  await waitFor(
+    'the transaction',
+    () => psql("SELECT 1 FROM pg_stat_activity WHERE state ~ 'in transaction'") !== '',
+    patiently,
+  );
+  openSession('ALTER TABLE carts ADD seen date;');
+  await waitFor('the migration', async () => (await waiting()).length === 1, patiently);
+  for (const id of [1, 2]) openSession(`SELECT token FROM carts WHERE id = ${id};`);
+  await waitFor('the readers', async () => (await waiting())[1]?.sessions === 2, patiently);
+
+  expect((await sample()).locks).toMatchObject([
+    {
+      blocker: { state: 'idle in transaction', query: 'INSERT INTO carts VALUES (?, ?)' },
+      waiting: [{ query: 'ALTER TABLE carts ADD seen date' }, { query: 'SELECT token FROM carts WHERE id = ?' }],
+    },
+  ]);
+});
+
+it('a sample says why the database records no queries', slowly, async () => {
+  psql('ALTER SYSTEM SET pg_stat_statements.track = none; SELECT pg_reload_conf()', 'postgres');
+  await waitFor('the reload', () => psql('SHOW pg_stat_statements.track') === 'none', patiently);
+  expect((await sample()).problem).toContain('turns their recording off');
+});
