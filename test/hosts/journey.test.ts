@@ -206,6 +206,12 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('buy milk|127.0.0.1');
   });
 
+  step("top shows that service's processes, pages and queries", async () => {
+    const shown = await claudecluster('top notes');
+    for (const row of [/^postgres /m, /^GET \/ /m, /SELECT note, inet_client_addr\(\) FROM notes$/m])
+      expect(shown).toMatch(row);
+  });
+
   step('that service listens on all addresses, but only its own host reaches its ports', async () => {
     const [assigned] = (await host1.ok(['ss', '-Hltn'])).match(/(?<=(\*|0\.0\.0\.0):)1\d{4}/) ?? [];
     for (const port of [assigned, 9464]) {
