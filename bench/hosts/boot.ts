@@ -34,7 +34,8 @@ Exit codes: 0 measured · 1 measurement failed · 2 usage
 const aftermathMs = 15_000;
 /** A daemon's first minute has checks that it does not repeat, such as the search of the logs. */
 const idleAfterMs = 100_000;
-const idleMs = 30_000;
+/** A host records its figures for `top` once in this time. */
+const idleMs = 60_000;
 const timedDeployments = 4;
 
 const figures = {
