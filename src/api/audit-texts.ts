@@ -186,9 +186,10 @@ export function scheduleChange({ json }: DocumentMessage): AuditText {
   const parsed = parseAs(json, scheduleRequestSchema);
   if ('problem' in parsed) return { what: 'invalid schedule request' };
   const { service, schedule, action, id, by } = parsed.value;
+  const run = id === undefined ? '' : action === 'stop' ? ` (run ${id})` : ` as ${id}`;
   return {
-    what: `service ${service}: ${action} the job ${schedule}${id === undefined ? '' : ` as ${id}`}, by ${by || 'unknown'}`,
-    stopsOrRollsBack: action === 'pause',
+    what: `service ${service}: ${action} the job ${schedule}${run}, by ${by || 'unknown'}`,
+    stopsOrRollsBack: action === 'pause' || action === 'stop',
   };
 }
 

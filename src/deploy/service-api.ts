@@ -357,11 +357,15 @@ export interface RunView {
   endedAt?: string;
   /** The user of `jobs run`. */
   by?: string;
+  /** The user of `jobs stop`. The run may have ended in another way before its host got that request. */
+  stoppedBy?: string;
 }
 
 export interface ScheduleView extends Omit<ScheduleSpec, 'run'> {
   name: string;
   paused: boolean;
+  /** The committed release no longer has it, so `at` is ''. It is listed for a run that lasts, or that was stopped. */
+  removed?: true;
   /** ISO 8601. null while it is paused or the service is stopped. */
   nextAt: string | null;
   /** Why it does not run although it is not paused. */

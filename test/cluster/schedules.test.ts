@@ -1,5 +1,5 @@
 /** `claudecluster jobs` for a service that has only schedules, on a voter and a worker. */
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { stringify } from 'yaml';
@@ -22,6 +22,7 @@ function deploy(version: string) {
     broken: job('broken'),
     gated: job('gated'),
     endless: job('endless', { timeout: '1s' }),
+    hung: job('hung'),
   };
   writeFileSync(
     join(path, 'claudecluster.yaml'),
@@ -32,6 +33,7 @@ function deploy(version: string) {
       broken) exit 3;;
       gated) until [ -e "$WORK/gate" ]; do sleep 0.1; done;;
       endless) exec sleep 600;;
+      hung) echo $$ > "$WORK/pid"; exec sleep 600;;
     esac`;
   writeFileSync(join(path, 'job.sh'), script);
   return client.deploy({ name: 'batch', version, path });
@@ -68,6 +70,16 @@ it('a failed run ends `jobs run` with exit code 4, and causes a notification', a
 
 it('the host ends a run after its timeout', async () => {
   expect((await client.run(['jobs', 'run', 'batch', 'endless'], 4)).stdout).toMatch(/time/);
+});
+
+it('`jobs stop` ends the process of a run that hangs, and a second one changes nothing', async () => {
+  await client.run(['jobs', 'run', 'batch', 'hung', '--detach']);
+  const pid = await eventually('the run to start', async () => startsOf('pid')[0]);
+  expect((await client.run(['jobs', 'run', 'batch', 'hung'], 3)).stderr).toContain('jobs stop batch hung');
+  expect((await client.run(['jobs', 'stop', 'batch', 'hung'])).stdout).toContain('stopped before it finished');
+  expect(existsSync(`/proc/${pid}`)).toBe(false);
+  expect((await client.run(['jobs', 'stop', 'batch', 'hung'])).stdout).toContain('is not running');
+  expect((await client.run(['jobs', 'batch'])).stdout).toMatch(/hung +failed .* stop requested by /);
 });
 
 it('a run outlasts a deployment, and the next one has the new release', async () => {

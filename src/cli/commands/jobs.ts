@@ -1,18 +1,19 @@
 /** `claudecluster jobs …` */
 
+import { Option } from 'commander';
 import { checkServiceName, isPartName, partNameRule } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { jobErrorLine } from '../../client/services/error-line.ts';
-import { jobsLines, nextText, runLine, type ServiceJobs } from '../../client/services/jobs-text.ts';
+import { jobsLines, nextText, runLine, type ServiceJobs, stopLine } from '../../client/services/jobs-text.ts';
 import { collectLogs } from '../../client/services/logs.ts';
 import { adviseOnOutput } from '../../client/services/output-advice.ts';
 import { adviceOptionsOf } from '../../client/services/partial.ts';
 import type { Session } from '../../client/session.ts';
-import type { ScheduleRequest } from '../../deploy/schedules/api.ts';
-import type { RunView, ServiceControl } from '../../deploy/service-api.ts';
+import { findSchedule, type ScheduleRequest } from '../../deploy/schedules/api.ts';
+import type { RunView, ScheduleView, ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, envOption, onService, serviceOf, withNamedService } from '../services/service-argument.ts';
@@ -20,15 +21,25 @@ import { type EnvOption, envOption, onService, serviceOf, withNamedService } fro
 const runExitCodes = `
 Exit codes: 0 succeeded, or started with --detach · 1 unexpected error · 2 usage · 3 refused · 4 failed
             5 the result is unknown · 6 interrupted or connection lost (the run continues)`;
+const stopExitCodes = `
+Exit codes: 0 ended, or nothing was running · 1 unexpected error · 2 usage · 3 refused · 5 the result is unknown
+            6 interrupted, or the host has not confirmed it (the leader repeats the stop)`;
 const searchedLines = 2_000;
 /** Most runs are short, so the first polls are quick. */
 const pollMs = { first: 50, last: 500 };
 /** A change of the leader takes less, ms. */
 const outageMs = 60_000;
+/** A host kills a run 10 s after the stop, so one that takes this long is not answering, ms. */
+const stopWaitMs = 45_000;
+
+interface StopOptions extends GlobalOptions {
+  run?: string;
+  all?: boolean;
+}
 
 export const register: Register = (program) => {
   const jobs = withGlobals(program.command('jobs'))
-    .description('list, run, pause and resume the scheduled jobs of a service')
+    .description('list, run, stop, pause and resume the scheduled jobs of a service')
     .examples('claudecluster jobs shop', 'claudecluster jobs run shop cleanup');
   withVia(withGlobals(jobs.command('list', { isDefault: true })))
     .description('show schedules, next times and recent runs (the default)')
@@ -45,6 +56,12 @@ export const register: Register = (program) => {
   add('run', 'start a job now, even if it is paused, and wait for its result')
     .option('--detach', 'return when it is started (default: wait)')
     .runs(onService(run), runExitCodes);
+  add('stop', 'end a run with SIGTERM, and 10 s later SIGKILL; the service and the schedule continue')
+    .option('--run <id>', 'with `overlap`: the run to end (default: the only one)')
+    .addOption(
+      new Option('--all', 'with `overlap`: end every run (default: refuse if there are several)').conflicts('run'),
+    )
+    .runs(onService(stop), stopExitCodes);
   add('pause', 'start no more runs until `jobs resume`; a run that has begun continues').runs(
     onService((ctx, service, schedule: string, options: GlobalOptions) =>
       change(ctx, { service, schedule, action: 'pause' }, options),
@@ -124,6 +141,50 @@ async function run(ctx: Context, service: string, schedule: string, options: Glo
   return result.state === 'running' ? exit.detached : result.state === 'lost' ? exit.operator : exit.failed;
 }
 
+async function stop(ctx: Context, service: string, schedule: string, options: StopOptions): Promise<ExitCode> {
+  const request = requestOf(ctx, { service, schedule, action: 'stop' });
+  const runs = await withSession(ctx, options, async ({ services }) => {
+    const chosen = chooseRuns(service, findSchedule(await services.schedules(service), request), options);
+    for (const { id, nodeId, state } of chosen) {
+      if (state !== 'running') continue;
+      await services.changeSchedule({ ...request, id }).catch(explainOlderLeader);
+      await printRemark(ctx, `Stopping ${schedule} on ${nodeId}`);
+    }
+    return Promise.all(chosen.map((one) => waitForResult(ctx, services, service, one, stopWaitMs)));
+  });
+  const lines =
+    runs.length > 0 ? runs.map((one) => stopLine(service, one)) : [line(`${schedule} of ${service} is not running`)];
+  await printResult(ctx, options, { service, schedule, runs }, lines);
+  if (runs.some(({ state }) => state === 'running')) return exit.detached;
+  return runs.some(({ state }) => state === 'lost') ? exit.operator : exit.done;
+}
+
+/** Of several runs only one may hang, so the user must say which ones lose their work. */
+function chooseRuns(service: string, { name, runs }: ScheduleView, options: StopOptions): RunView[] {
+  const running = runs.filter(({ state }) => state === 'running');
+  const seen = running.map(({ id, nodeId, startedAt }) => `${id} on ${nodeId} since ${startedAt}`).join('\n');
+  if (options.run !== undefined) {
+    const named = runs.find(({ id }) => id === options.run);
+    if (named !== undefined) return [named];
+    const next = `\`claudecluster jobs ${service} --json\` has the ids`;
+    throw new ClusterError('not-found', `${name} of ${service} has no run with this id`, {
+      ...(seen && { seen }),
+      next,
+    });
+  }
+  if (running.length <= 1 || options.all) return running;
+  const next = 'add --run ID to end one of them, or --all';
+  throw new ClusterError('usage', `${name} of ${service} has ${running.length} runs in progress`, { seen, next });
+}
+
+/** The client has checked the request, so only a leader of 0.9.0 finds it invalid. */
+function explainOlderLeader(thrown: unknown): never {
+  const error = asClusterError(thrown);
+  if (error.code !== 'usage') throw error;
+  const next = 'upgrade the cluster with `claudecluster setup`';
+  throw new ClusterError('refused', "the leader's release cannot stop a run", { next }, error);
+}
+
 /** A run's record has no output, because viewers and notifications get it. So this reads the log, with the user's rights. */
 async function explainFailure(
   ctx: Context,
@@ -144,13 +205,20 @@ async function explainFailure(
   for (const advice of adviseOnOutput(output, options)) await printRemark(ctx, `Note: ${advice}`);
 }
 
-/** Returns the run as it was last seen if the user interrupts, or if the cluster no longer shows it. */
-async function waitForResult(ctx: Context, services: ServiceControl, service: string, started: RunView) {
+/** Returns the run as it was last seen if the user interrupts, after `limitMs`, or if the cluster no longer shows it. */
+async function waitForResult(
+  ctx: Context,
+  services: ServiceControl,
+  service: string,
+  started: RunView,
+  limitMs = Infinity,
+) {
   const interrupted = ctx.interrupts();
   const sinceMs = ctx.clock.nowMs();
   let seen = { run: started, atMs: sinceMs };
   while (seen.run.state === 'running' && ctx.clock.nowMs() - seen.atMs < outageMs) {
     const waitedMs = ctx.clock.nowMs() - sinceMs;
+    if (waitedMs >= limitMs) break;
     await ctx.clock.sleep(Math.min(pollMs.first + waitedMs / 20, pollMs.last), interrupted);
     if (interrupted.aborted) break;
     const schedules = await services.schedules(service).catch((thrown: unknown) => {

@@ -14,7 +14,11 @@ const resultOf = (run: RunView): Line => line(run.times ? `${run.state} ${run.ti
 const durationOf = ({ startedAt, endedAt }: RunView): string =>
   startedAt && endedAt ? formatDuration(Date.parse(endedAt) - Date.parse(startedAt)) : '-';
 
-export function nextText({ paused, nextAt, stalled }: ScheduleView): string {
+const detailsOf = ({ why, by, stoppedBy }: RunView): string =>
+  [why, by && `run by ${userOf(by)}`, stoppedBy && `stop requested by ${userOf(stoppedBy)}`].filter(Boolean).join('; ');
+
+export function nextText({ paused, removed, nextAt, stalled }: ScheduleView): string {
+  if (removed) return 'removed';
   if (nextAt !== null) return minuteOf(nextAt);
   return paused ? 'paused' : stalled === undefined ? 'service stopped' : 'never';
 }
@@ -31,7 +35,7 @@ export function jobsLines(schedules: ServiceJobs[], name: string | undefined): L
   const overview = schedules.map((one) => [
     ...first(line(one.service, 'bold')),
     line(one.name, 'bold'),
-    line(one.at),
+    line(one.at || '-'),
     line(one.timeZone ?? 'UTC'),
     line(nextText(one), one.nextAt === null ? 'warn' : 'plain'),
     one.runs[0] === undefined ? line('-') : resultOf(one.runs[0]),
@@ -45,7 +49,7 @@ export function jobsLines(schedules: ServiceJobs[], name: string | undefined): L
       resultOf(run),
       line(run.nodeId ?? '-'),
       line(durationOf(run)),
-      line([run.why, run.by && `run by ${userOf(run.by)}`].filter(Boolean).join('; ')),
+      line(detailsOf(run)),
     ]);
   return [
     ...table([...first('SERVICE'), 'JOB', 'AT', 'ZONE', 'NEXT', 'LATEST', 'LAST SUCCESS'], overview),
@@ -62,4 +66,17 @@ export function runLine(service: string, run: RunView): Line {
   if (state === 'running') return line(`${job} was started on ${nodeId}. Result: claudecluster jobs ${service}`);
   if (state === 'succeeded') return line(`${job} succeeded on ${nodeId} in ${durationOf(run)}`, 'good');
   return line(`${job} ${state === 'failed' ? 'failed' : `was ${state}`} on ${nodeId}: ${why}`, 'bad');
+}
+
+/** What `jobs stop` has achieved for one run. */
+export function stopLine(service: string, run: RunView): Line {
+  const { schedule, state, nodeId, why } = run;
+  const job = `${schedule} of ${service}`;
+  if (state === 'running') {
+    const next = `The leader repeats the stop until it does. Result: claudecluster jobs ${service}`;
+    return line(`${nodeId} has not confirmed the end of ${job}. ${next}`, 'warn');
+  }
+  if (state === 'succeeded' || state === 'lost') return runLine(service, run);
+  if (state === 'failed') return line(`${job} has ended on ${nodeId} after ${durationOf(run)}: ${why}`);
+  return line(`${job} was stopped before it started`);
 }

@@ -85,10 +85,11 @@ export function planSchedule(stored: ScheduleRecord | null, input: ScheduleInput
   const before = stored ?? newRecord(generation, sinceMs);
   const record = { ...before, running: [], totals: { ...before.totals }, problems: { ...before.problems } };
   const plan: Draft = { record, entries: [], start: [], stop: [] };
-  if (request !== undefined && request.action !== 'run') record.paused = request.action === 'pause';
-  for (const run of before.running) planRun(plan, run, input);
+  if (request?.action === 'pause') record.paused = true;
+  if (request?.action === 'resume' || request?.action === 'rewind') record.paused = false;
+  for (const run of before.running) planRun(plan, withRequestedStop(run, input), input);
   planDueTimes(plan, input);
-  if (request?.id !== undefined) planRequestedRun(plan, request.id, request, input);
+  if (request?.action === 'run' && request.id !== undefined) planRequestedRun(plan, request.id, request, input);
   followDefinition(plan.record, before.paused, input);
 
   const isExpired = nowMs - record.cursorMs > keptMs && !Object.values(record.problems).some(({ count }) => count > 0);
@@ -121,17 +122,24 @@ function whyInactive(isPaused: boolean, { spec, service, waits }: ScheduleInput)
   return isPaused ? 'the schedule is paused' : null;
 }
 
+function withRequestedStop(run: ActiveRun, { request, nowMs }: ScheduleInput): ActiveRun {
+  if (request?.action !== 'stop' || request.id !== run.id || run.stop !== undefined) return run;
+  return { ...run, stop: { by: request.by, at: iso(nowMs) } };
+}
+
 function planRun(plan: Draft, run: ActiveRun, input: ScheduleInput): void {
   const { record } = plan;
-  const { id, dueAt, by, nodeId, startedAt } = run;
+  const { id, dueAt, by, nodeId, startedAt, stop } = run;
   const { nowMs, host } = input;
   const { status = null, knownForMs = 0, isOverdue = false } = input.runs.get(id) ?? {};
+  const users = { ...(by !== undefined && { by }), ...(stop && { stoppedBy: stop.by }) };
   const end = (state: HistoryEntry['state'], why: string, times: { startedAt?: string; endedAt?: string }): void =>
-    addEntry(plan, { id, dueAt, state, why: shorten(why, 200), nodeId, ...times, ...(by !== undefined && { by }) });
+    addEntry(plan, { id, dueAt, state, why: shorten(why, 200), nodeId, ...times, ...users });
   // A run that a later due time has overtaken would be a second catch-up.
   const isLatest = by !== undefined || (Date.parse(dueAt) === record.cursorMs && !isDue(record, nowMs));
   const mayStart =
     isLatest &&
+    stop === undefined &&
     run.generation === input.generation &&
     Math.max(knownForMs, Math.abs(nowMs - Date.parse(startedAt))) < startWithinMs &&
     whyInactive(record.paused && by === undefined, input) === null;
@@ -141,7 +149,7 @@ function planRun(plan: Draft, run: ActiveRun, input: ScheduleInput): void {
     else record.running.push(run);
   } else if (status.state === 'running') {
     record.running.push(run);
-    if (isOverdue || input.service !== 'running') plan.stop.push(run);
+    if (isOverdue || stop !== undefined || input.service !== 'running') plan.stop.push(run);
   } else if (status.state === 'none') {
     // An earlier request may still arrive, so only a stop ensures that the host never starts it.
     (mayStart && knownForMs < repeatMs ? plan.start : plan.stop).push(run);
@@ -254,7 +262,8 @@ function planRequestedRun(plan: Draft, id: string, { service, schedule, by }: Sc
   if (spec === undefined || input.service !== 'running')
     throw refused('the service is stopped', `claudecluster start ${service}`);
   const busy = whyBusy(plan.record, spec);
-  if (busy !== null) throw refused(busy, `wait until \`claudecluster jobs ${service}\` shows its result`);
+  if (busy !== null)
+    throw refused(busy, `wait for its result, or end it with \`claudecluster jobs stop ${service} ${schedule}\``);
   if (host === null)
     throw refused('no healthy host has the committed release', `claudecluster services show ${service}`);
   begin(plan, { ...newRun(id, input.nowMs, host, spec, input), by });

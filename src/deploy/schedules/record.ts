@@ -27,6 +27,8 @@ const runSchema = z.object({
   generation: z.number(),
   /** The hosts that have confirmed that they never start it. */
   declinedBy: z.array(z.string()),
+  /** The user and the time of `jobs stop`. The leader repeats the stop until the run has a result. */
+  stop: z.object({ by: z.string(), at: z.string() }).exactOptional(),
 });
 /** A run that is recorded and has no result yet. */
 export type ActiveRun = z.infer<typeof runSchema>;
@@ -43,6 +45,7 @@ const entrySchema = z.object({
   startedAt: z.string().exactOptional(),
   endedAt: z.string().exactOptional(),
   by: z.string().exactOptional(),
+  stoppedBy: z.string().exactOptional(),
 }) satisfies z.ZodType<Omit<RunView, 'schedule'>>;
 /** A run that has ended, or consecutive due times that did not start for one reason. */
 export type HistoryEntry = z.infer<typeof entrySchema>;

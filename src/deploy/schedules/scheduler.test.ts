@@ -262,6 +262,76 @@ describe('a run', () => {
   });
 });
 
+describe('a run that a user stops', () => {
+  type World = Awaited<ReturnType<typeof scheduled>>;
+  const runningIds = async (world: World): Promise<string[]> =>
+    (await world.view()).runs.filter(({ state }) => state === 'running').map(({ id }) => id);
+
+  it('ends with the name of that user, and the next due time starts', async () => {
+    const world = await scheduled();
+    await world.to('01:20');
+    await world.ask('stop', (await runningIds(world))[0]);
+    await world.to('01:21.5');
+    expect((await world.view()).runs).toMatchObject([{ state: 'failed', stoppedBy: 'ann' }]);
+    await world.to('02:05');
+    expect(await world.history()).toEqual(['00:01 failed', '00:02 running']);
+  });
+
+  it('is the only one that ends, also if the request is repeated', async () => {
+    const world = await scheduled({ overlap: true });
+    await world.to('02:05');
+    const [, first] = await runningIds(world);
+    await world.ask('stop', first);
+    await world.to('03:05');
+    await world.ask('stop', first);
+    await world.ask('stop', 'f'.repeat(16));
+    await world.to('03:15');
+    expect(await world.history()).toEqual(['00:01 failed', '00:02 running', '00:03 running']);
+  });
+
+  it('leaves the pause of its schedule', async () => {
+    const world = await scheduled();
+    await world.to('01:05');
+    await world.ask('pause');
+    expect(await world.ask('stop', (await runningIds(world))[0])).toMatchObject({ paused: true });
+  });
+
+  it('ends when its silent host returns, also under a new leader', async () => {
+    const world = await scheduled({ at: '1 * * * *' });
+    await world.to('01:05');
+    const holder = await world.holder();
+    holder.online = false;
+    const { runs } = await world.ask('stop', (await runningIds(world))[0]);
+    expect(runs).toMatchObject([{ state: 'running', stoppedBy: 'ann' }]);
+    world.elect('h2', 2);
+    await world.to('02:00');
+    holder.online = true;
+    await world.to('02:20');
+    expect(await world.history()).toEqual(['00:01 failed']);
+  });
+
+  it('starts on no host if it has not started yet', async () => {
+    const world = await scheduled();
+    failStarts(world, new ClusterError('unavailable', 'timeout'), firstHost());
+    await world.to('01:05');
+    await world.ask('stop', (await runningIds(world))[0]);
+    await world.to('01:55');
+    expect([await world.history(), world.starts()]).toEqual([['00:01 missed'], 0]);
+  });
+
+  it('may belong to a schedule that a deployment has removed', async () => {
+    const world = await scheduled();
+    await world.to('01:05');
+    await world.deploy('2');
+    await world.to('01:50');
+    expect(await world.view()).toMatchObject({ name: 'tick', removed: true, nextAt: null });
+    await expect(world.ask('run', 'a'.repeat(16))).rejects.toMatchObject({ code: 'not-found' });
+    await world.ask('stop', (await runningIds(world))[0]);
+    await world.to('02:10');
+    expect(await world.history()).toEqual(['00:01 failed']);
+  });
+});
+
 describe('a clock that jumps', () => {
   it('back repeats no due time, even if the service is removed and deployed again', async () => {
     const world = await scheduled();

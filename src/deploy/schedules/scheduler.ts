@@ -25,7 +25,7 @@ import type { ScheduleView } from '../service-api.ts';
 import { isPaused } from '../snapshots/move/state.ts';
 import { whySchedulesWait } from '../snapshots/restore/state.ts';
 import { createSnapshotSchedule } from '../snapshots/schedule.ts';
-import type { ScheduleRequest } from './api.ts';
+import { findSchedule, type ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
 import { dueNotifications } from './notify.ts';
 import { isDue, planSchedule, type ScheduleInput } from './plan-schedule.ts';
@@ -46,7 +46,7 @@ export interface Scheduler {
 
 /** A larger step of the wall clock is a jump, ms. */
 const jumpMs = 60_000;
-/** Most runs are short, so their first seconds are observed closely. */
+/** Most runs are short and end soon after a stop, so the first seconds after both are observed closely. */
 const youngMs = 5_000;
 const youngPollMs = 1_000;
 /** A user waits for a requested run, so its result is late by only a part of its duration. */
@@ -120,7 +120,7 @@ export function createScheduler(deps: GatherDeps): Scheduler {
     let { record, unchanged } = await readSchedule(store, name);
     const running = record?.running ?? [];
     if (
-      request?.id !== undefined &&
+      request?.action === 'run' &&
       [...running, ...(await readHistory(store, name))].some(({ id }) => id === request.id)
     )
       return;
@@ -230,20 +230,16 @@ export function createScheduler(deps: GatherDeps): Scheduler {
 
     async change(definition, request) {
       const { service, schedule } = request;
-      const names = [...schedulesOf(definition).keys()];
-      if (!names.includes(schedule)) {
-        throw new ClusterError('not-found', `${service} has no schedule ${schedule}`, {
-          ...(names.length > 0 && { wanted: names.join(', ') }),
-          next: `\`claudecluster jobs ${service}\` lists the schedules of the committed release`,
-        });
-      }
+      // The run of a removed schedule can still be stopped.
+      const known = await viewHistories(deps, definition);
+      const before = findSchedule(request.action === 'stop' ? known : known.filter(({ removed }) => !removed), request);
       const [members, { epoch, leader }] = await Promise.all([readMembers(deps), deps.raft.leadership()]);
       const round = leader === selfNodeId ? beginRound(members, epoch) : null;
       if (round === null)
         throw new ClusterError('no-leader', 'the leader or its clock has just changed', { next: 'try again shortly' });
       const name = { service, schedule };
       await watch(name, epoch).steps.run(() => step(name, definition, round, request));
-      return (await viewHistories(deps, definition))[names.indexOf(schedule)] as ScheduleView;
+      return (await viewHistories(deps, definition)).find((one) => one.name === schedule) ?? { ...before, runs: [] };
     },
   };
 }
@@ -251,7 +247,7 @@ export function createScheduler(deps: GatherDeps): Scheduler {
 function untilNextRoundMs(record: ScheduleRecord | null, nowMs: number): number {
   const nextMs = record?.nextMs ?? Infinity;
   const running = record?.running ?? [];
-  const times = [nextMs, ...running.map(({ startedAt }) => Date.parse(startedAt))];
+  const times = [nextMs, ...running.map(({ startedAt, stop }) => Date.parse(stop?.at ?? startedAt))];
   const isYoung = times.some((ms) => ms <= nowMs && nowMs - ms < youngMs);
   const requested = running.filter(({ by }) => by !== undefined);
   return Math.min(

@@ -30,22 +30,36 @@ export async function viewSchedules(deps: Deps, definitions: Definition[]): Prom
 export const viewHistories = async (deps: Deps, definition: Definition): Promise<ScheduleView[]> =>
   readViews(deps, definition, await deps.schedules(), true);
 
+/** A run outlasts the removal of its schedule. Users must see it to stop it, and then see the result of that. */
+function removedSchedules(definition: Definition, records: Records): [string, Omit<ScheduleSpec, 'run'>][] {
+  const committed = schedulesOf(definition);
+  return [...records].flatMap(([key, { running, last }]) => {
+    const [service, schedule = ''] = key.split('/');
+    if (service !== definition.name || committed.has(schedule)) return [];
+    if (running.length === 0 && last?.stoppedBy === undefined) return [];
+    return [[schedule, { at: '', timeoutMs: running[0]?.timeoutMs ?? 0 }]];
+  });
+}
+
 async function readViews({ store, clock }: Deps, definition: Definition, records: Records, withHistory: boolean) {
   const { name: service, stopped } = definition;
+  const committed = schedulesOf(definition);
   const view = async ([schedule, spec]: [string, Omit<ScheduleSpec, 'run'>]): Promise<ScheduleView> => {
     const record = records.get(`${service}/${schedule}`) ?? null;
     const { paused = false, totals = noTotals, last, lastSuccessAt, stalled } = record ?? {};
     const ended = withHistory ? await readHistory(store, { service, schedule }) : last === undefined ? [] : [last];
     // The leader records a new expression a moment after its deployment.
     const recordedMs = record === null || isChanged(record, spec) ? null : record.nextMs;
+    const removed = !committed.has(schedule);
     const nextMs =
-      paused || stopped || whySchedulesWait(definition)
+      removed || paused || stopped || whySchedulesWait(definition)
         ? Infinity
         : (recordedMs ?? nextDueMs(spec, Date.parse(clock.wallIso())));
     return {
       name: schedule,
       ...spec,
       paused,
+      ...(removed && { removed }),
       nextAt: nextMs === Infinity ? null : new Date(nextMs).toISOString(),
       runs: runsOf(schedule, record?.running ?? [], ended),
       totals,
@@ -53,15 +67,16 @@ async function readViews({ store, clock }: Deps, definition: Definition, records
       ...(stalled !== undefined && { stalled }),
     };
   };
-  return Promise.all([...schedulesOf(definition)].map(view));
+  return Promise.all([...committed, ...(withHistory ? removedSchedules(definition, records) : [])].map(view));
 }
 
 function runsOf(schedule: string, running: ScheduleRecord['running'], ended: HistoryEntry[]): RunView[] {
   // The history is read after the record, so a run that has just ended is in both.
   const active = running.filter(({ id }) => !ended.some((entry) => entry.id === id)).toReversed();
   return [
-    ...active.map(({ id, dueAt, nodeId, startedAt, by }): RunView => {
-      return { id, schedule, dueAt, state: 'running', why: '', nodeId, startedAt, ...(by !== undefined && { by }) };
+    ...active.map(({ id, dueAt, nodeId, startedAt, by, stop }): RunView => {
+      const users = { ...(by !== undefined && { by }), ...(stop && { stoppedBy: stop.by }) };
+      return { id, schedule, dueAt, state: 'running', why: '', nodeId, startedAt, ...users };
     }),
     ...ended.map(({ number: _, ...entry }) => ({ schedule, ...entry })),
   ];
