@@ -248,6 +248,7 @@ export type ReleaseSettings = ReleaseTiming &
     /** It is present, as a digest, if its manifest has `image.readOnly`. */
     imageReadOnly?: string;
     compress?: true;
+    requestTimeoutMs?: number;
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;

@@ -57,7 +57,7 @@ export interface PortRule {
 
 /** Everything that one host's proxy must know about a service, except which instance gets its requests. */
 export interface Site extends Omit<Gate, 'publicPorts'> {
-  /** A leader without it knows neither the gate nor the next three fields, so the host keeps those that it has. */
+  /** A leader without it knows neither the gate nor the next four fields, so the host keeps those that it has. */
   v?: 2;
   /** The revision of the secrets that has the password. */
   secrets?: string;
@@ -65,6 +65,8 @@ export interface Site extends Omit<Gate, 'publicPorts'> {
   uses?: string[];
   /** Without a public name: the domain that its release expects as Host. */
   host?: string;
+  /** Protocol 9. The longest of its releases in use. A host that forwards a request may have none of them. */
+  requestTimeoutMs?: number;
   /** Changes with the rest, so that a heartbeat can show whether the host is up to date. */
   digest: string;
   /** The first one is the Host of health checks. Without any and without `uses`, the site is removed. */

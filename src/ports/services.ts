@@ -225,6 +225,8 @@ export interface ServiceSpec {
   publicPorts?: number[];
   /** Only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
+  /** Protocol 9, only with `domain`. How long `web` may send nothing for a request. Default: 5 minutes. */
+  requestTimeoutMs?: number;
   /** The release is an image, and its commands run inside it. */
   image?: ImageSpec;
   /** Only with `image`. Each process has a network of its own. */

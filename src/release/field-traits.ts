@@ -59,6 +59,7 @@ export const fieldTraits = {
   assets: { keys: ['assets'], inherited: 'with domain', changedBy: 'anyone', withUnit: true },
   redirect: { keys: ['redirect'], inherited: 'never', changedBy: 'operator', withUnit: true },
   compress: { keys: ['compress'], inherited: 'with domain', changedBy: 'anyone', withUnit: true },
+  requestTimeout: { keys: ['requestTimeoutMs'], inherited: 'with domain', changedBy: 'anyone', withUnit: true },
   rehearse: { keys: ['rehearse'], inherited: 'as list', changedBy: 'anyone', withUnit: false },
   initialData: { keys: ['initialData'], inherited: 'as list', changedBy: 'anyone', withUnit: false },
   redis: { keys: ['redis'], inherited: 'always', changedBy: 'anyone', withUnit: false },
@@ -108,6 +109,7 @@ const newKeys: { [Key in SpecKey]?: string } = {
   imageUser: 'image.user',
   imageDefaults: 'image.defaults',
   imageReadOnly: 'image.readOnly',
+  requestTimeoutMs: 'requestTimeout',
 };
 
 /** A manifest or a spec. For the new keys, the leader's settings of a release will do. */

@@ -41,6 +41,8 @@ export const specRanges = {
   errorFactor: [1, 1_000],
   standardErrors: [0, 100],
   watchMs: [1_000, 86_400_000],
+  // The least is the default, within which requests wait for a start. Above an hour, HAProxy's timers show no seconds.
+  requestTimeoutMs: [300_000, 3_600_000],
 } as const;
 
 export const specPatterns = {
@@ -276,6 +278,7 @@ export const isAccess = shaped({
 });
 
 export const isPublicPorts = atMostTwice(publicPortsMax, inRange(specRanges.port));
+export const isRequestTimeout = inRange(specRanges.requestTimeoutMs);
 
 const isHostPorts: Check = (value) =>
   Array.isArray(value) &&
@@ -348,6 +351,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   isPublic: optional(oneOf(true)),
   publicPorts: optional(isPublicPorts),
   compress: optional(oneOf(true)),
+  requestTimeoutMs: optional(isRequestTimeout),
   image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),
   publishedPorts: optional(isPortPairs),

@@ -200,7 +200,7 @@ export async function startApp(defer: Defer, name: string) {
       const { 'answer-status': status = 302, 'answer-location': location } = request.headers;
       if (location !== undefined) response.setHeader('location', location).writeHead(Number(status)).end();
       else if (request.url === '/crash') request.socket.destroy();
-      else if (request.url === '/silent') app.held.push(response);
+      else if (request.url?.startsWith('/silent')) app.held.push(response);
       else if (request.url?.startsWith('/status/')) response.writeHead(Number(request.url.slice(8))).end();
       else if (request.url !== '/hold') response.setHeader('received', bytes).end(name);
       else

@@ -193,15 +193,17 @@ function gateWithSecrets(definition: Definition): Gate & Pick<Site, 'secrets'> {
   return { ...gate, ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }) };
 }
 
-function partsOf(definition: Definition): Gate & Pick<Site, 'secrets' | 'uses' | 'host' | 'hold'> {
+function partsOf(definition: Definition): Gate & Pick<Site, 'secrets' | 'uses' | 'host' | 'hold' | 'requestTimeoutMs'> {
   const uses = usedBy(definition);
   const [host] = isInternalName(domainsOf(definition)[0])
     ? releasesOf(definition).flatMap(({ domain }) => publicNames(domain))
     : [];
+  const timeouts = releasesOf(definition).flatMap(({ requestTimeoutMs }) => requestTimeoutMs ?? []);
   return {
     ...gateWithSecrets(definition),
     ...(uses.length > 0 && { uses }),
     ...(host && { host }),
+    ...(timeouts.length > 0 && { requestTimeoutMs: Math.max(...timeouts) }),
     ...(holdsRequests(definition) && { hold: true }),
   };
 }

@@ -291,6 +291,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image, nodeMajor }: S
     publicPorts: spec.publicPorts,
     assets: spec.assets && Object.keys(spec.assets),
     compress: spec.compress,
+    requestTimeoutMs: spec.requestTimeoutMs,
     atOnceGiven,
     overlap: spec.overlap,
     overlaps: overlaps(spec) || undefined,

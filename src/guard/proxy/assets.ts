@@ -2,7 +2,9 @@
  * The way of a request below a prefix of `assets`. It goes to the host's one server for them. If that lacks the file or
  * is down, the request continues through `again` to `router`, and so to the application.
  */
+import { isRequestTimeout } from '../../release/service-spec.ts';
 import { assetsHeader, assetsSocket } from '../../services/assets.ts';
+import { checked } from './maps.ts';
 import { isRepeatable, isWebSocket, type ProxyInput, page, pooled, section, toRouter } from './sections.ts';
 
 export const isAsset = '{ var(txn.asset) -m found }';
@@ -28,12 +30,21 @@ export const receiveMiss = [
   `http-response set-log-level silent if ${isPageForScript}`,
 ];
 
+/** A miss stays in this backend while the application answers it, and all services share the backend. */
+const raisedTimeouts = ({ services }: ProxyInput): string[] =>
+  services.flatMap(({ name, site: { requestTimeoutMs }, assetPrefixes }) =>
+    requestTimeoutMs === undefined || assetPrefixes.length === 0
+      ? []
+      : `http-request set-timeout server ${checked(requestTimeoutMs, isRequestTimeout)}ms if { var(txn.service) -m str ${name} }`,
+  );
+
 /** It has no health check, because a connection starts the server. */
 export const assetsBackend = (input: ProxyInput): string =>
   section('backend assets', [
     'retry-on conn-failure empty-response 404 500 503',
     'balance first',
     'retries 1',
+    ...raisedTimeouts(input),
     'http-request set-var(req.owner) var(txn.service)',
     'http-request set-var(req.owner) var(txn.backend) unless { var(txn.backend) -m end .peers }',
     `http-request set-header ${assetsHeader} %[var(txn.service)]/%[var(req.owner),concat(/assets),map(routes.map)]`,

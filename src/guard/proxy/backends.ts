@@ -8,8 +8,17 @@ import { withNamedConnections } from './direct-post.ts';
 import { checkGridMs } from './health-script.ts';
 import { locationRules } from './location.ts';
 import { backendOf, checked, type ServedService, upstreamNames } from './maps.ts';
-import { onceHeader, type ProxyInput, peerTls, pooled, section, toRouter } from './sections.ts';
-import { standings } from './wait-script.ts';
+import {
+  longestTimeoutMs,
+  onceHeader,
+  type ProxyInput,
+  peerTls,
+  pooled,
+  section,
+  serverTimeout,
+  toRouter,
+} from './sections.ts';
+import { standings, waitMs } from './wait-script.ts';
 
 /** The first refused connection marks a server down, so that the request's next attempt goes elsewhere. */
 const observed = `rise 1 observe layer4 error-limit 1 on-error mark-down ${pooled}`;
@@ -24,8 +33,8 @@ const word = (text: string): string =>
 
 /** For a backend that leads to another frontend of this proxy, which ends the request and logs it. */
 export const leaveToNextFrontend = [
-  // A request may wait there, and then has the whole `serverTimeout`.
-  'timeout server 11m',
+  // A request may wait there, and then has the whole timeout of its service. The minute is for its retries.
+  `timeout server ${waitMs + longestTimeoutMs + 60_000}ms`,
   'http-request set-log-level silent',
 ];
 
@@ -55,7 +64,7 @@ const retryOn = 'retry-on conn-failure empty-response';
 /** health-script.ts explains the three backends of an upstream. */
 export function localBackends(input: ProxyInput, { name, route }: ServedService): string[] {
   return upstreamNames.flatMap((upstream) => {
-    const { port, health } = route?.upstreams[upstream] ?? {};
+    const { port, health, requestTimeoutMs } = route?.upstreams[upstream] ?? {};
     if (health === undefined) return [];
     const { lines, kind } = healthCheck(name, health, port);
     const backend = backendOf(name, upstream);
@@ -68,6 +77,7 @@ export function localBackends(input: ProxyInput, { name, route }: ServedService)
         // A retry avoids the previous server, so the only repetition of a request happens behind `router`.
         'balance first',
         'retries 1',
+        ...serverTimeout(requestTimeoutMs),
         ...locationRules,
         ...withNamedConnections(`server app ${address} check inter ${interval} ${observed}`),
         `server again ${toRouter(input)}`,
@@ -145,6 +155,7 @@ export function peerBackends(input: ProxyInput, { name, site }: ServedService): 
       retryOn,
       // It includes the TLS handshake, and the end of a move begins one for each request that has waited.
       'timeout connect 10s',
+      ...serverTimeout(site.requestTimeoutMs),
       ...check,
       // A host that has only a last resort fails its check.
       'force-persist if { var(txn.resort) -m found }',

@@ -35,6 +35,18 @@ describe("the proxy's configuration", () => {
     expect(render(inputOf(site, healthz, null)).config).toBe(render(inputOf()).config);
   });
 
+  it("changes only a service's own backends for its request timeout, and adds no rule", () => {
+    const forwardTo = [{ nodeId: 'n2', host: 'n2', port: 7443 }];
+    const [plain, raised] = [{}, { requestTimeoutMs: 900_000 }].map((timeout) => {
+      const input = inputOf({ forwardTo, ...timeout });
+      for (const { route } of input.services) Object.assign(route?.upstreams['web.1'] ?? {}, timeout);
+      return render(input).config.split('\n\n').slice(1);
+    });
+    const changed = raised?.filter((section) => !plain?.includes(section)) ?? [];
+    expect(changed.map((section) => section.split('\n')[0])).toEqual(['backend shop.web.1', 'backend shop.peers']);
+    expect(raised?.map((section) => section.replace('\n  timeout server 900000ms', ''))).toEqual(plain);
+  });
+
   it('lets requests for a stopped service wait while its site holds them, without a reload', () => {
     const [idle, held] = [{}, { hold: true as const }].map((site) => {
       const input = inputOf(site, healthz, null);

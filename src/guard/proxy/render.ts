@@ -9,7 +9,7 @@ import type { RouteRecord } from './files.ts';
 import { countersFrontend, markerFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
 import { locationScript } from './location.ts';
 import { checked, type ProxyMap, routeEntries, type ServedService, siteMaps } from './maps.ts';
-import { bind, type ProxyInput, page, section, serverTimeout } from './sections.ts';
+import { bind, defaultTimeoutMs, type ProxyInput, page, section, serverTimeout } from './sections.ts';
 import { waitScript } from './wait-script.ts';
 
 export interface Rendered {
@@ -72,9 +72,10 @@ const routeOf = ({ site, route }: ServedService): RouteRecord | null => (site.ho
 /** Throws ClusterError 'usage' for a route that `render` would refuse. */
 export function checkRoute(name: string, route: RouteRecord): void {
   routeEntries(name, route);
-  for (const { port, health } of Object.values(route.upstreams)) {
+  for (const { port, health, requestTimeoutMs } of Object.values(route.upstreams)) {
     checked(port, isPort);
     healthCheck(name, health, port);
+    serverTimeout(requestTimeoutMs);
   }
 }
 
@@ -115,7 +116,7 @@ const defaults = section('defaults', [
   'timeout http-request 10s',
   'timeout http-keep-alive 2m',
   'timeout client 5m',
-  `timeout server ${serverTimeout}`,
+  ...serverTimeout(defaultTimeoutMs),
   'timeout tunnel 1h',
   'timeout client-fin 30s',
   `http-error ${page(502, 'The application closed the connection without a valid response.')}`,

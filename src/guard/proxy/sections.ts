@@ -1,4 +1,5 @@
 /** What the sections of HAProxy's configuration share. */
+import { isRequestTimeout, specRanges } from '../../release/service-spec.ts';
 import type { PeerRecord, ProxySetup } from './files.ts';
 import { checked, type ServedService } from './maps.ts';
 
@@ -15,8 +16,12 @@ export const page = (status: number, text: string): string =>
 
 export const bind = (address: string): string => checked(address, /^[\w@/.:[\]-]+$/);
 
-/** streams.ts subtracts the remaining time from it, also for workers that an older release has configured. */
-export const serverTimeout = '5m';
+/** How long an application may be silent. streams.ts also applies the default to the workers of an older release. */
+export const [defaultTimeoutMs, longestTimeoutMs] = specRanges.requestTimeoutMs;
+
+/** For a backend of one service. It is a setting and no rule, so no request pays for it. */
+export const serverTimeout = (ms: number | undefined): string[] =>
+  ms === undefined ? [] : [`timeout server ${checked(ms, isRequestTimeout)}ms`];
 
 /** The options of a server whose idle connections serve later requests. */
 export const pooled = 'pool-max-conn 256 pool-purge-delay 1s';

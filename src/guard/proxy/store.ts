@@ -80,11 +80,11 @@ function readStored(
   return { site, isIntact, isDoubtful: !isIntact && restricted !== undefined };
 }
 
-type Parts = Pick<Site, 'routes' | 'access' | 'secrets' | 'uses' | 'host'>;
+type Parts = Pick<Site, 'routes' | 'access' | 'secrets' | 'uses' | 'host' | 'requestTimeoutMs'>;
 
 /** Returns only these fields. */
-const partsOf = ({ routes, access, secrets, uses, host }: Parts): Parts =>
-  JSON.parse(JSON.stringify({ routes, access, secrets, uses, host }));
+const partsOf = ({ routes, access, secrets, uses, host, requestTimeoutMs }: Parts): Parts =>
+  JSON.parse(JSON.stringify({ routes, access, secrets, uses, host, requestTimeoutMs }));
 
 function removeLogin(paths: ProxyPaths, service: string): void {
   rmSync(cookieFile(paths, service), { force: true });

@@ -24,3 +24,16 @@ it.each([
     expect(streamsOf([line, ...others].join('\n'), 'shop.web')).toEqual({ waiting: 1, silent, overdue, open });
   }
 });
+
+it.each([
+  ['1h', 0, 0],
+  ['59m58s', 0, 0],
+  ['59m57s', 1, 0],
+  ['4m59s', 1, 1],
+])(
+  'with a timeout of an hour and a remainder of %s, %i requests are silent and %i overdue',
+  (left, silent, overdue) => {
+    for (const line of [of26('48c48080', left), of30(left)])
+      expect(streamsOf(line, 'shop.web', 3_600_000)).toMatchObject({ silent: { length: silent }, overdue });
+  },
+);

@@ -4,7 +4,7 @@ import { onceHeader } from './sections.ts';
 
 /**
  * How long a request waits while instances start. With default settings, that outlasts a restart in place that fails,
- * and its rollback. It must end before `serverTimeout`, which runs meanwhile for a repeated or forwarded request.
+ * and its rollback. It must end before `defaultTimeoutMs`, which runs meanwhile for a repeated or forwarded request.
  */
 export const waitMs = 290_000;
 /** The pause grows with the wait, because a long one may have thousands of requests. */

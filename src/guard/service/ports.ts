@@ -15,7 +15,7 @@
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { MissingData } from '../../ports/conditions.ts';
-import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
+import type { ServiceSpec, Slot } from '../../ports/services.ts';
 import type { SnapshotTask } from '../../ports/snapshots.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, JobStatus } from '../../services/messages.ts';
@@ -136,6 +136,12 @@ export interface Listener {
   kind: 'assigned' | 'fixed' | 'inner';
 }
 
+/** Where the proxy finds a process, and the settings of that process's release. */
+interface UpstreamTarget extends Pick<ServiceSpec, 'health' | 'requestTimeoutMs'> {
+  port: number;
+  listener?: Listener;
+}
+
 /** Its release is the one that serves, or that is about to. */
 export interface Route extends ServedRelease {
   /** With null, new requests go to other hosts, or wait. */
@@ -160,7 +166,7 @@ export interface Route extends ServedRelease {
    * The proxy connects to `port` on 127.0.0.1. A change here may reload it, so a release that overlaps always lists both
    * slots. A change of `listener` never does.
    */
-  upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec; listener?: Listener }>>;
+  upstreams: Partial<Record<Upstream, UpstreamTarget>>;
 }
 
 /** One service in the proxy of its host. The promises reject with ClusterError. */

@@ -205,6 +205,10 @@ const settings = {
     'With `domain`: pages that a new release must answer below 400, or `off`. Default: `/` must not begin to fail.',
     orEmpty(smoke),
   ),
+  requestTimeout: described(
+    'With `domain` or `internal`: how long the application may send nothing for a request. Default: 5m.',
+    duration(specRanges.requestTimeoutMs),
+  ),
   watch: described(
     'Time after a deployment in which failed requests and crash loops still roll it back, or `off`. Default: 10m with `domain` or `internal`, otherwise off.',
     watch,
@@ -354,6 +358,8 @@ export const manifestFields = mapping(
       environment: 'env',
       secrets: 'requires',
       timeout: 'ready',
+      proxy_read_timeout: 'requestTimeout',
+      response_timeout: 'requestTimeout',
       kill_signal: 'stopSignal',
       parallel: 'atOnce',
       resources: 'limits',

@@ -351,16 +351,22 @@ function toManifest(
 }
 
 function resolveDomain(
-  { domain, overlap, atOnce, errors, smoke }: ManifestFields,
+  { domain, overlap, atOnce, errors, smoke, requestTimeout }: ManifestFields,
   written: Record<string, unknown>,
   at: Place,
-): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven' | 'errors' | 'smoke'> {
+): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven' | 'errors' | 'smoke' | 'requestTimeoutMs'> {
   if (overlap === true && (!written.domain || 'port' in written))
     refuse(written.overlap, inside(at, 'overlap'), '`domain` and no `port`, because each release needs its own PORT');
   if (errors && !written.domain)
     refuse(written.errors, inside(at, 'errors'), '`domain` as well, because only its proxy counts requests');
   if (smoke && !written.domain)
     refuse(written.smoke, inside(at, 'smoke'), '`domain` as well; without one, use `health`');
+  if (requestTimeout && !written.domain)
+    refuse(
+      written.requestTimeout,
+      inside(at, 'requestTimeout'),
+      '`domain` or `internal` as well, because only the proxy has this limit',
+    );
   if (domain === undefined) return {};
   if ('unit' in written && !('port' in written))
     refuse(written.domain, inside(at, 'domain'), 'the field `port` as well, because an adopted unit chooses its own');
@@ -370,6 +376,7 @@ function resolveDomain(
     ...(atOnce && { atOnceGiven: true as const }),
     ...(errors !== undefined && { errors }),
     ...(smoke !== undefined && { smoke }),
+    ...(requestTimeout && { requestTimeoutMs: requestTimeout }),
   };
 }
 

@@ -45,6 +45,17 @@ it('the route has the assets and the compression of each release, also after the
   expect([host.proxy.route.assets, host.proxy.route.compress]).toEqual([canary, undefined]);
 });
 
+it('each slot has the request timeout of its own release', async () => {
+  const host = await createSlotHost({ requestTimeoutMs: 600_000 });
+  await host.startBeside(host.add('c', { requestTimeoutMs: 900_000 }), 'd-c');
+  await host.runRestarts();
+  await host.share('d-c', 10);
+  expect(host.proxy.route.upstreams).toMatchObject({
+    'web.1': { requestTimeoutMs: 600_000 },
+    'web.2': { requestTimeoutMs: 900_000 },
+  });
+});
+
 it('a share of 0 ends the share and the watcher, and keeps the process', async () => {
   const host = await shared();
   await host.share('d-b', 0);

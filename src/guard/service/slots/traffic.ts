@@ -43,7 +43,14 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   if (target.spec === null && web?.state !== 'running') return { ...nobody, upstreams };
   const list = (upstream: Upstream, spec: ServiceSpec): void => {
     const port = unit.portOf?.(spec, upstream === 'web' ? undefined : upstream) ?? spec.port;
-    if (port !== null) upstreams[upstream] = { port, health: spec.health, listener: listenerOf(spec, port) };
+    if (port === null) return;
+    const { health, requestTimeoutMs } = spec;
+    upstreams[upstream] = {
+      port,
+      health,
+      listener: listenerOf(spec, port),
+      ...(requestTimeoutMs && { requestTimeoutMs }),
+    };
   };
   const inPlace = [web?.state === 'running' ? ofWeb : null, target.spec].find((spec) => spec && !overlaps(spec));
   if (inPlace) list('web', inPlace);
