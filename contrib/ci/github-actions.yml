@@ -4,8 +4,8 @@
 # 2. Create the credentials:
 #      claudecluster operator create ci --role app-deployer --service shop
 # 3. Store the content of that file as the secret CLAUDECLUSTER_CONFIG of the environment "production".
-# 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
-# 5. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 26, from the package.
+# 4. Set the variable CLAUDECLUSTER_GIT_URL to the repository of claudecluster, at the commit that your cluster runs:
+#      git+https://git.example.com/claudecluster.git#COMMIT
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 name: deploy
@@ -28,7 +28,9 @@ concurrency:
   queue: max
 
 env:
-  NODE_VERSION: 26
+  # With `install` or `build` in the manifest, a host builds the project. To build on the runner instead, name the
+  # Node.js that runs your service on the hosts, such as "26". Native modules work only with that version.
+  BUILD_NODE_VERSION: ""
 
 permissions:
   contents: read
@@ -43,39 +45,46 @@ jobs:
     runs-on: ubuntu-24.04
     environment: production
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           lfs: ${{ !inputs.rollback }}
           submodules: ${{ inputs.rollback && 'false' || 'recursive' }}
 
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+          package-manager-cache: false
+
+      # The client stays outside the checkout, which `deploy` uploads. Its command keeps this Node.js, whichever one
+      # later steps select.
       - name: Install the claudecluster client
         working-directory: ${{ runner.temp }}
         env:
-          URL: ${{ vars.CLAUDECLUSTER_DEB_URL }}
-          SHA256: ${{ vars.CLAUDECLUSTER_DEB_SHA256 }}
+          CLAUDECLUSTER_GIT_URL: ${{ vars.CLAUDECLUSTER_GIT_URL }}
         run: |
-          curl -fsSL --retry 3 -o client.deb "$URL"
-          echo "$SHA256  client.deb" | sha256sum --check
-          dpkg-deb --fsys-tarfile client.deb | sudo tar -x -C / ./usr/bin/claudecluster ./usr/lib/claudecluster
+          client="$RUNNER_TEMP/claudecluster"
+          mkdir -p "$client/bin"
+          npm install --prefix "$client" --allow-git=root --no-audit "${CLAUDECLUSTER_GIT_URL:?set this variable of the repository}"
+          printf '#!/bin/bash\nexec %q %q "$@"\n' "$(command -v node)" "$client/node_modules/.bin/claudecluster" > "$client/bin/claudecluster"
+          chmod +x "$client/bin/claudecluster"
+          echo "$client/bin" >> "$GITHUB_PATH"
 
-      # Native modules work only with the version of Node.js that they were installed for.
-      - uses: actions/setup-node@v5
-        if: ${{ !inputs.rollback }}
+      - uses: actions/setup-node@v7
+        if: ${{ !inputs.rollback && env.BUILD_NODE_VERSION != '' }}
         with:
-          node-version: ${{ env.NODE_VERSION }}
+          node-version: ${{ env.BUILD_NODE_VERSION }}
 
-      # Hosts build nothing. Replace this with your build, for their system and architecture.
-      - name: Build
-        if: ${{ !inputs.rollback }}
+      # Replace this with your build, for the system and architecture of the hosts.
+      - name: Build on the runner
+        if: ${{ !inputs.rollback && env.BUILD_NODE_VERSION != '' }}
         run: npm ci --omit=dev
 
       - name: Deploy
         if: ${{ !inputs.rollback }}
         env:
           CLAUDECLUSTER_CONFIG: ${{ secrets.CLAUDECLUSTER_CONFIG }}
-        # With `install` or `build`, drop --version, so that an empty commit reuses its release and any block.
-        run: claudecluster deploy --yes --version "${GITHUB_SHA::12}" --summary "$RUNNER_TEMP/summary.md"
+        run: claudecluster deploy --yes --summary "$RUNNER_TEMP/summary.md"
 
       - name: Roll back
         if: ${{ inputs.rollback }}

@@ -4,15 +4,17 @@
 # 2. Create the credentials:
 #      claudecluster operator create ci --role app-deployer --service shop
 # 3. Store that file as the protected variable CLAUDECLUSTER_CONFIG of type File, for the environment "production".
-# 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
+# 4. Set the variable CLAUDECLUSTER_GIT_URL to the repository of claudecluster, at the commit that your cluster runs:
+#      git+https://git.example.com/claudecluster.git#COMMIT
 # 5. For the comment, set COMMENT_TOKEN to an access token with the scope "api", protected and for the same environment.
-# 6. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 26, from the package.
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 stages: [build, deploy]
 
 variables:
-  NODE_VERSION: "26"
+  # With `install` or `build` in the manifest, a host builds the project. To build on the runner instead, name the
+  # Node.js that runs your service on the hosts, such as "26". Native modules work only with that version.
+  BUILD_NODE_VERSION: ""
   GIT_SUBMODULE_STRATEGY: recursive
 
 workflow:
@@ -22,11 +24,12 @@ workflow:
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
 
-# Hosts build nothing. Replace this with your build, for their system and architecture. It gets no credentials.
+# Replace this with your build, for the system and architecture of the hosts. It gets no credentials.
 build:
   stage: build
-  # Native modules work only with the version of Node.js that they were installed for.
-  image: node:${NODE_VERSION}-bookworm
+  rules:
+    - if: $BUILD_NODE_VERSION
+  image: node:${BUILD_NODE_VERSION}-bookworm
   script:
     - npm ci --omit=dev
   artifacts:
@@ -34,16 +37,16 @@ build:
 
 .cluster:
   stage: deploy
-  image: debian:12-slim
+  # This is the client's Node.js, whichever one the project uses.
+  image: node:26
   environment: production
   # The cluster refuses a second deployment of a service.
   resource_group: shop
   before_script:
-    - apt-get update
-    - apt-get install -y --no-install-recommends ca-certificates curl git jq libatomic1 rsync
-    - curl -fsSL --retry 3 -o /tmp/client.deb "$CLAUDECLUSTER_DEB_URL"
-    - echo "$CLAUDECLUSTER_DEB_SHA256  /tmp/client.deb" | sha256sum --check
-    - dpkg-deb --fsys-tarfile /tmp/client.deb | tar -x -C / ./usr/bin/claudecluster ./usr/lib/claudecluster
+    # The client stays outside the checkout, which `deploy` uploads.
+    - client=$(mktemp -d)
+    - npm install --prefix "$client" --allow-git=root --no-audit "${CLAUDECLUSTER_GIT_URL:?set this variable of the project}"
+    - export PATH="$client/node_modules/.bin:$PATH"
     - chmod 600 "$CLAUDECLUSTER_CONFIG"
   # The summary quotes output of the application. Everybody who can read the merge request sees it.
   after_script:
@@ -51,7 +54,7 @@ build:
       [ -s deploy-summary.md ] && [ -n "$COMMENT_TOKEN" ] || exit 0
       api() { echo "PRIVATE-TOKEN: $COMMENT_TOKEN" | curl -fsS --header @- "$@"; }
       project="$CI_API_V4_URL/projects/$CI_PROJECT_ID"
-      number=$(api "$project/repository/commits/$CI_COMMIT_SHA/merge_requests" | jq -r '.[0].iid // empty')
+      number=$(api "$project/repository/commits/$CI_COMMIT_SHA/merge_requests" | node -p 'JSON.parse(fs.readFileSync(0))[0]?.iid ?? ""')
       [ -z "$number" ] || api -o /dev/null --data-urlencode body@deploy-summary.md "$project/merge_requests/$number/notes"
   artifacts:
     when: always
@@ -60,8 +63,7 @@ build:
 deploy:
   extends: .cluster
   script:
-    # With `install` or `build`, drop --version, so that an empty commit reuses its release and any block.
-    - claudecluster deploy --yes --version "$CI_COMMIT_SHORT_SHA" --summary deploy-summary.md
+    - claudecluster deploy --yes --summary deploy-summary.md
 
 rollback:
   extends: .cluster

@@ -1,9 +1,10 @@
 /** Installs the CLI with npm outside this checkout, as a user would. */
 import { execFile } from 'node:child_process';
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
 import { openHostPackage } from '../../src/cli/setup/host-package.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliOptions, cliOk, repoRoot } from '../support/cli.ts';
@@ -38,12 +39,30 @@ async function pack(): Promise<string> {
   return archive;
 }
 
-/** Runs `npm install SOURCE` in a new directory. */
-async function install(name: string, source: string): Promise<{ dist: string; options: CliOptions }> {
-  const app = join(dir, name);
+interface Installed {
+  dist: string;
+  options: CliOptions;
+}
+
+async function installArchive(archive: string): Promise<Installed> {
+  const app = join(dir, 'archive');
   mkdirSync(app);
   writeFileSync(join(app, 'package.json'), '{"private":true}');
-  await run('npm', ['install', '--no-audit', '--no-fund', source], { cwd: app });
+  await run('npm', ['install', '--no-audit', '--no-fund', archive], { cwd: app });
+  return installedIn(app);
+}
+
+/** Runs the step of the example for GitHub Actions. Its command must not depend on the `node` of later steps. */
+async function installAsWorkflow(): Promise<Installed> {
+  const { jobs } = parse(readFileSync(join(repoRoot, 'contrib/ci/github-actions.yml'), 'utf8'));
+  const step = jobs.deploy.steps.find(({ name = '' }) => name.startsWith('Install'));
+  const env = { RUNNER_TEMP: dir, GITHUB_PATH: join(dir, 'path'), CLAUDECLUSTER_GIT_URL: `git+file://${repoRoot}` };
+  await run('bash', ['-eo', 'pipefail', '-c', step.run], { cwd: dir, env: { ...process.env, ...env } });
+  await run('claudecluster', ['--version'], { env: { PATH: readFileSync(env.GITHUB_PATH, 'utf8').trim() } });
+  return installedIn(join(dir, 'claudecluster'));
+}
+
+function installedIn(app: string): Installed {
   const options = {
     bundle: join(app, 'node_modules/.bin/claudecluster'),
     cwd: app,
@@ -55,10 +74,7 @@ async function install(name: string, source: string): Promise<{ dist: string; op
 it(
   'installed from a clone, or from the archive of npm pack, the command starts a cluster, updates it and ends it',
   async () => {
-    const [fromClone, fromArchive] = await Promise.all([
-      install('clone', `git+file://${repoRoot}`),
-      pack().then((archive) => install('archive', archive)),
-    ]);
+    const [fromClone, fromArchive] = await Promise.all([installAsWorkflow(), pack().then(installArchive)]);
     const next = await makeBuild({ from: fromArchive.dist, to: join(dir, 'next'), note: 'next' });
     for (const { dist, options } of [fromClone, fromArchive]) {
       expect((await openHostPackage({ bundle: join(dist, 'index.js'), env: {} })).id).toMatch(/^[0-9a-f]{16}$/);
