@@ -5,7 +5,10 @@ import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 async function top(args: string[], view: TopView = fakeTopView()) {
   const ask = vi.fn(async () => view);
-  return { ask, ...(await run(['top', ...args], fakeWorld(fakeSession({}, { services: fakeServices({ top: ask }) })))) };
+  return {
+    ask,
+    ...(await run(['top', ...args], fakeWorld(fakeSession({}, { services: fakeServices({ top: ask }) })))),
+  };
 }
 
 it('top of a service shows its processes, pages, queries and locks', async () => {
