@@ -188,7 +188,7 @@ function whyUnanswered(instance: Instance): string | false {
   const { world, host, service } = instance;
   const whyNot = (one: Instance): string | false =>
     hasDomain(one) && assignedProcesses(one, one.checker.committed).web
-      ? whyHindered(one) || whyDown(one, 'web')
+      ? whyHindered(one) || whyDown(one, 'web') || whyRemoved(one)
       : 'no host with `web` is available';
   // Forwarding needs the sites and certificates that the leader sends to both hosts.
   const isLinked = (one: Instance): boolean =>
@@ -207,6 +207,12 @@ function whyUnanswered(instance: Instance): string | false {
   if (helpers.length === 0) return whyNot(instance);
   const isPassedOver = !helpers.some(hasWebLabel) && world.instancesOf(service).some(hasWebLabel);
   return isPassedOver && whyNot(instance) && 'hosts forward only to those with the label of `web`';
+}
+
+/** The user has asked for this stop. If its host is away when the removal ends, only the trial's deadline undoes it. */
+function whyRemoved({ world, service, checker }: Instance): string | false {
+  const isLeftOnTrial = checker.trial?.release === emptyRelease && !world.checker.running.has(service);
+  return isLeftOnTrial && 'the stop of a failed removal is still on trial';
 }
 
 /** Each host of a running service answers for its domain. */
