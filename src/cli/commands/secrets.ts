@@ -2,11 +2,10 @@
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, printLines, printResult, withSession } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
-import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { describeConflict, readSecretList, secretListLines } from '../../client/services/secret-list.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
-import { namesText } from '../../project/manifest/field-types.ts';
 import type { Manifest } from '../../project/manifest/manifest.ts';
 import { parseRegistryLogin } from '../../services/image-reference.ts';
 import { envNamesOf } from '../../services/manifest-variables.ts';
@@ -129,12 +128,6 @@ const invalidLogin = (field: 'access' | 'image', name: string): ClusterError =>
     next: 'repeat the command, and enter a user name, a colon and the password on one line',
   });
 
-function describeConflict(service: string, names: string[]): string {
-  const [secret, it] = names.length === 1 ? ['secret hides', 'it'] : ['secrets hide', 'them'];
-  const conflict = `\`env\` in the manifest also sets ${namesText(names, names.length)}. The ${secret} ${it}, so a deployment that changes ${it} is refused`;
-  return `${conflict}. Remove ${it} from \`env\`, or run \`claudecluster secrets remove ${service} ${names.join(' ')}\``;
-}
-
 function notesOn(name: string, value: string): string[] {
   return [
     ...(/^[ \t]|[ \t]$/.test(value) ? [`the value of ${name} begins or ends with a space`] : []),
@@ -168,18 +161,6 @@ function accept(ctx: Context, service: string, options: ChangeOptions): Promise<
 
 async function list(ctx: Context, service: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(service);
-  const [view, envNames] = await withSession(ctx, options, ({ services }) =>
-    Promise.all([services.secrets(service), services.envNames(service).catch((): string[] => [])]),
-  );
-  const hiding = view.secrets.map(({ name }) => name).filter((name) => envNames.includes(name));
-  const secrets = view.secrets.map((one) => (hiding.includes(one.name) ? { ...one, hidesEnv: true } : one));
-  const conflicts = hiding.length === 0 ? [] : [noteLine(describeConflict(service, hiding))];
-  const rows = secrets.map(({ name, setAt, setBy }) => [line(name), line(setAt.replace(/\.\d+Z$/, 'Z')), line(setBy)]);
-  const none = line(`${service} has no secrets. Set one with: claudecluster secrets set ${service} KEY`);
-  return printResult(
-    ctx,
-    options,
-    { service, secrets },
-    rows.length === 0 ? [none] : [...table(['KEY', 'SET', 'BY'], rows), ...conflicts],
-  );
+  const listed = await withSession(ctx, options, (session) => readSecretList(session, service));
+  return printResult(ctx, options, listed, secretListLines(listed));
 }
