@@ -8,9 +8,12 @@ import type { Control, ControlAction } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import type { DeployRequest, ServiceControl } from '../deploy/service-api.ts';
+import type { SnapshotAction, SnapshotCalls, SnapshotRequest } from '../deploy/snapshots/api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
+import type { TaskStatus } from '../ports/snapshots.ts';
 import type { TopRequest, TopView } from '../ports/top.ts';
+import { statusOfTask } from '../services/messages/snapshots.ts';
 import type { Identity, Role } from './identity.ts';
 import { logReaders } from './redact.ts';
 
@@ -111,6 +114,30 @@ export async function needChange(
     next: 'ask an operator',
   };
   throw new ClusterError('denied', `${caller.role} ${caller.name} may not change ${service}`, detail);
+}
+
+/** These read, or add a snapshot that displaces no other. Every other action needs an operator, also a future one. */
+const snapshotActionsOfDeployers: readonly SnapshotAction[] = ['list', 'save', 'task', 'restoreStatus', 'replacedData'];
+
+/** Serves a request about snapshots or a move, as far as the caller's role allows. */
+export async function snapshotsFor(
+  services: Pick<ServiceControl, 'snapshots'>,
+  { role, name }: Identity,
+  request: SnapshotRequest,
+): Promise<SnapshotCalls[SnapshotAction]['result']> {
+  if (role === 'operator') return services.snapshots(request);
+  // With `access`, a host would open a repository of the caller's choice.
+  if (!snapshotActionsOfDeployers.includes(request.action) || 'access' in request) {
+    const detail = { seen: `role ${role}`, wanted: 'role operator', next: 'ask an operator' };
+    throw new ClusterError(
+      'denied',
+      `${role} ${name} may only list and save the snapshots of ${request.service}`,
+      detail,
+    );
+  }
+  const result = await services.snapshots(request);
+  // The id may be that of a restore's task, whose result has the contents of a snapshot.
+  return request.action === 'task' ? statusOfTask('save', result as TaskStatus) : result;
 }
 
 /** Checks the right to pause, resume, abort or revert. Returns the id of the record that it has checked. */

@@ -1,4 +1,4 @@
-/** What clients ask the leader about snapshots. One call carries all requests, and only operators may make it. */
+/** What clients ask the leader about snapshots. One call carries all requests, and api/service-rights.ts limits it by role. */
 import type { Refusal } from '../../base/refusal.ts';
 import type { MomentTimes, When } from '../../ports/moments.ts';
 import type { DataPart, RoundSettings, RoundsState } from '../../ports/rounds.ts';
