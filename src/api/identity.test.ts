@@ -80,7 +80,7 @@ describe('a page session', () => {
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'CheckLocalBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes', 'ListPublishedFiles'],
-      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
+      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'ManageSnapshots', 'AskMembers'],
       ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],

@@ -35,7 +35,7 @@ import {
 import type { Proto } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
-import { domainsFor, mayUseService, needChange, needService, topFor } from './service-rights.ts';
+import { domainsFor, mayUseService, needChange, needService, snapshotsFor, topFor } from './service-rights.ts';
 
 export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
 
@@ -339,14 +339,14 @@ export const serviceMethods = {
   },
   ManageSnapshots: {
     port: 'services.snapshots',
-    roles: operators,
+    roles: deployers,
     audit: describeSnapshotRequest,
     timeoutMs: snapshotCallMs,
     outlastsStall: true,
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, snapshotRequestSchema, 'snapshot');
-      return services.snapshots({ ...request, by: requests.recordedBy(caller, request.by) });
+      return snapshotsFor(services, caller, { ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readSnapshotResult,
   },

@@ -116,6 +116,7 @@ const table: Row[] = [
   ['SetShownNotes', json({ service: 'shop', digests: [] }), 'ci'],
   ['SetShownNotes', json({ service: 'blog', digests: [] }), ''],
   ['ManageSnapshots', json({ action: 'list', service: 'shop', by: '' }), ''],
+  ['ManageSnapshots', json({ action: 'save', service: 'shop', by: '', id: buildId }), ''],
   ['AskMembers', { service: 'shop' }, 'ci'],
   ['AskMembers', { service: 'blog' }, ''],
   ['AdmitBuild', build('shop'), 'ci'],
