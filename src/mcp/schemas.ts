@@ -1,18 +1,16 @@
 /** The input and output schemas of the tools. Documents passed on from the cluster may have additional fields. */
 import { z } from 'zod';
 import { isHashPrefix } from '../base/build-hash.ts';
-import { releaseRefSchema } from '../base/release-ref.ts';
+import { releaseRefSchema as release } from '../base/release-ref.ts';
 import type { McpRelease } from '../client/context.ts';
 import { defaultWaitSeconds, maxWaitSeconds } from './wait-tool.ts';
-
-export const release = releaseRefSchema.describe('a build: buildHash is the SHA-256 of its tree');
 
 export const refusal = z.looseObject({
   code: z.string(),
   nodeId: z.string().nullable(),
   seen: z.string(),
   wanted: z.string(),
-  next: z.string().describe('what to do about it'),
+  next: z.string(),
 });
 
 const plan = z
@@ -94,7 +92,7 @@ export const updateOutput = z.looseObject({
     .describe('the action required from an operator if the update cannot continue automatically'),
 });
 
-const waitCode = z.string().optional().describe('machine-readable kind of wait');
+const waitCode = z.string().optional();
 
 export const statusInput = z.strictObject({
   disk: z
@@ -156,39 +154,22 @@ export const waitInput = getUpdateInput.extend({
     .describe(`seconds to wait for the update to end, 1 to ${maxWaitSeconds}. Default ${defaultWaitSeconds}`),
 });
 
-export const pagesOutput = {
-  failingPages: z
-    .array(z.looseObject({ nodeId: z.string(), page: z.string(), got: z.string() }))
-    .optional()
-    .describe('pages that fail after a migration or a first deployment, whatever the outcome is. Tell the user'),
-  openPortWarnings: z
-    .array(z.string())
-    .optional()
-    .describe('other machines can reach a port around the proxy. Tell the user'),
-  startStepNotes: z.array(z.string()).optional().describe('a start step failed, but the release runs. Tell the user'),
-  healthNote: z.string().optional().describe('a new image has no `health`: the line to add. Tell the user'),
-  furtherPortNotes: z.array(z.string()).optional().describe('a further port prevents a start side by side'),
-  sharedPortWarnings: z.array(z.string()).optional().describe('another service may answer for it. Tell the user'),
-  brokenByMigration: z.boolean().optional().describe('true: both releases fail, so a rollback does not help'),
-  redirectedCall: z.string().optional().describe('a page that redirects internal callers to HTTPS. Tell the user'),
-  publicAgain: z.array(z.string()).optional().describe('domains that lost their new `access`. Tell the user'),
-};
-
-export const waitOutput = z.looseObject({
-  ...pagesOutput,
-  updateId: z.string(),
-  state: z.string(),
-  ended: z.boolean().describe('false: the update is still running; call wait_update again'),
-  outcome: outcome.nullable(),
-  waitsFor: z.string().nullable().describe('what the update waits for now'),
-  waitCode,
-  seen: z.string().nullable().describe('the current state of that wait'),
-  atMostSecondsMore: z.number().nullable().describe('seconds until that wait times out'),
-  nodes: z.array(z.looseObject({ nodeId: z.string(), phase: z.string() })),
-  failure: failure.nullable(),
-  operatorMust: z.string().nullable(),
-  next: z.string(),
-});
+export const waitOutput = z
+  .looseObject({
+    updateId: z.string(),
+    state: z.string(),
+    ended: z.boolean().describe('false: the update is still running; call wait_update again'),
+    outcome: outcome.nullable(),
+    waitsFor: z.string().nullable().describe('what the update waits for now'),
+    waitCode,
+    seen: z.string().nullable().describe('the current state of that wait'),
+    atMostSecondsMore: z.number().nullable().describe('seconds until that wait times out'),
+    nodes: z.array(z.looseObject({ nodeId: z.string(), phase: z.string() })),
+    failure: failure.nullable(),
+    operatorMust: z.string().nullable(),
+    next: z.string(),
+  })
+  .describe('a deployment adds findings such as failingPages, like the result of deploy. Tell the user of them');
 
 export const recordOutput = z.looseObject({
   id: z.string(),

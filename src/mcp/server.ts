@@ -3,17 +3,20 @@
  * only the protocol; all other output goes to stderr.
  */
 import type { Readable, Writable } from 'node:stream';
-import { type McpRequestContext, McpServer } from '@modelcontextprotocol/server';
+import type { McpRequestContext, McpServer } from '@modelcontextprotocol/server';
 import { StdioServerTransport, serveStdio } from '@modelcontextprotocol/server/stdio';
 import { z } from 'zod';
 import type { Context, McpRelease } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
 import { registerApprovalTool } from './approval-tool.ts';
 import { registerJobTools } from './job-tools.ts';
+import { ConciseServer } from './listed-schemas.ts';
 import { registerMaintenanceTool } from './maintenance-tool.ts';
 import { registerResources } from './resources.ts';
 import { endedResult } from './rollout-tool.ts';
+import { registerSecretsTool } from './secrets-tool.ts';
 import { registerServiceTools } from './service-tools.ts';
+import { registerSnapshotTools } from './snapshot-tools.ts';
 import { createSubscribers, notifyResourceChanges } from './subscriptions.ts';
 import { registerTasks, tasksExtension } from './tasks.ts';
 import { registerTools } from './tools.ts';
@@ -40,7 +43,7 @@ export function createMcpServer(
   subscribe = true,
   local?: McpRelease,
 ): McpServer {
-  const server = new McpServer(
+  const server: McpServer = new ConciseServer(
     { name: 'claudecluster', title: 'claudecluster', version },
     {
       capabilities: {
@@ -59,6 +62,8 @@ export function createMcpServer(
   registerJobTools(server, ctx, config);
   registerMaintenanceTool(server, ctx, config);
   registerApprovalTool(server, ctx, config);
+  registerSecretsTool(server, ctx, config);
+  registerSnapshotTools(server, ctx, config);
   registerResources(server, ctx, config);
   registerPrompts(server);
   registerTasks(server, ctx, config, endedResult);

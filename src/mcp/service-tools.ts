@@ -26,11 +26,9 @@ import {
 } from './service-schemas.ts';
 import { changing, inSession, reading } from './tools.ts';
 
-const planFirst =
-  'Without `plan` the call starts nothing: it returns the plan, and in `next` the call that runs it. That call lasts ' +
-  'until the deployment ends. If it is cancelled or times out, the deployment continues: pass its updateId to ' +
-  'wait_update, get_update, pause_update, resume_update, abort_update or revert_update. Requires the role deployer or operator';
-const planFirstAsApp = `${planFirst}, or app-deployer for this service.`;
+const likeDeploy = 'Like deploy, it starts nothing without `plan`, and returns the call that runs the plan in `next`.';
+const forDeployers = 'Requires the role deployer or operator';
+const forAppDeployers = `${forDeployers}, or app-deployer for this service.`;
 
 export function registerServiceTools(server: McpServer, ctx: Context, config: string): void {
   const uploads: Uploads = new Map();
@@ -40,7 +38,11 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
       title: 'Deploy an application',
       description:
         'Uploads an application, builds it on a host if its manifest has `install` or `build`, and rolls it out host by host. ' +
-        `Each host passes its health checks or rolls back automatically. ${planFirstAsApp} Only an operator can create a service. ` +
+        'Each host passes its health checks or rolls back automatically. ' +
+        'Without `plan` the call starts nothing: it returns the plan, and in `next` the call that runs it. That call lasts ' +
+        'until the deployment ends. If it is cancelled or times out, the deployment continues: pass its updateId to ' +
+        'wait_update, get_update, pause_update, resume_update, abort_update or revert_update. ' +
+        `${forAppDeployers} Only an operator can create a service. ` +
         'Afterwards, service_traffic compares the release with the previous one.',
       inputSchema: deployInput,
       outputSchema: deployOutput,
@@ -57,7 +59,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     'rollback',
     {
       title: 'Roll back a service',
-      description: `Returns a service to an earlier release, with the same checks as deploy. ${planFirstAsApp}`,
+      description: `Returns a service to an earlier release, with the same checks. ${likeDeploy} ${forAppDeployers}`,
       inputSchema: rollbackInput,
       outputSchema: deployOutput,
       annotations: changing,
@@ -69,7 +71,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     'restart',
     {
       title: 'Restart a service',
-      description: `Restarts a service or one of its processes host by host, and checks each host. ${planFirst}.`,
+      description: `Restarts a service or one of its processes host by host, and checks each host. ${likeDeploy} ${forDeployers}.`,
       inputSchema: restartInput,
       outputSchema: deployOutput,
       annotations: changing,
@@ -81,7 +83,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Status of the services',
       description:
-        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, the moments to which it can be restored, its last snapshots and their tests, and its latest deployment.',
+        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, the state of its snapshots, and its latest deployment.',
       inputSchema: servicesInput,
       outputSchema: servicesOutput,
       annotations: reading,

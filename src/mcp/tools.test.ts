@@ -64,6 +64,9 @@ describe('the MCP tools', () => {
       'resume_job',
       'set_maintenance',
       'approve_upgrade',
+      'list_secrets',
+      'list_snapshots',
+      'save_snapshot',
     ]);
     for (const tool of tools) {
       expect(tool.description?.length).toBeGreaterThan(40);
@@ -475,6 +478,6 @@ describe('the MCP status and control tools', () => {
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     expect(textOf(result)).toContain('error: no such file\n  next:   give --config');
-    expect((await client.listTools()).tools).toHaveLength(22);
+    expect((await client.listTools()).tools).toHaveLength(25);
   });
 });

@@ -1,6 +1,7 @@
 /** The tool that tells an agent whether its deployment did harm. It returns few numbers, because they fill a context. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
+import { releaseRefSchema } from '../base/release-ref.ts';
 import type { Context } from '../client/context.ts';
 import { type Line, line } from '../client/render/text.ts';
 import { databaseMemoryOf, uncountedText } from '../client/services/traffic-text.ts';
@@ -9,7 +10,6 @@ import type { ServiceDetail } from '../deploy/service-api.ts';
 import { defaultErrorLimits, type Figures, type ReleaseTraffic, type TrafficView } from '../ports/traffic.ts';
 import { addTallies, failsTooOften, noRequests, percentOf } from '../services/errors.ts';
 import { toolResult } from './results.ts';
-import { release } from './schemas.ts';
 import { servicesInput } from './service-schemas.ts';
 import { inSession, reading } from './tools.ts';
 
@@ -24,14 +24,14 @@ const leastRequests = 100;
 const anyRise = { ...defaultErrorLimits, percent: 0, factor: 1 };
 const trendStepMs = 300_000;
 
-const tally = z.looseObject({ requests: z.number(), failures: z.number().describe('5xx, or no response') });
+const tally = z.looseObject({ requests: z.number(), failures: z.number() });
 const figures = tally.extend({
   perMinute: z.number(),
   errorPercent: z.number(),
   responseMs: z.looseObject({ median: z.number(), p95: z.number() }).nullable(),
 });
 const periods = { lastMinute: figures, lastHour: figures };
-const releaseTraffic = release.extend(periods).nullable();
+const releaseTraffic = releaseRefSchema.extend(periods).nullable();
 
 const input = z.strictObject({
   service: servicesInput.shape.service.describe('only this service, with its releases compared. Default: all'),
@@ -68,7 +68,7 @@ export function registerTrafficTool(server: McpServer, ctx: Context, config: str
     {
       title: 'Requests, errors, response time and memory',
       description:
-        'Returns the requests, errors and response time of the last minute and hour, and the memory. With `service` it ' +
+        'Returns the requests, failures (5xx or no response) and response time of the last minute and hour, and the memory. With `service` it ' +
         'compares the latest deployed release with the previous one: call it after deploy, to see whether the release did ' +
         'harm. Only services with a domain have requests. service_logs with `requests` shows which paths fail.',
       inputSchema: input,

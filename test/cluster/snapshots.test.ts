@@ -1,9 +1,12 @@
 /** The snapshots of an application with SQLite in `dev up`. Each test continues from the one before. */
 import { appendFileSync, chmodSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { Client as McpClient } from '@modelcontextprotocol/client';
+import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { SnapshotInfo } from '../../src/ports/snapshots.ts';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
+import { dist } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
@@ -80,6 +83,33 @@ it('a save outlives the daemon', async () => {
   writeFileSync(go, '');
   expect(await saving).toMatchObject({ code: 0 });
   expect((await list())[0]).toMatchObject({ version: '3.0.0', reason: 'manual' });
+});
+
+it("an agent with a deployer's file saves and lists snapshots, and the cluster refuses that file a restore", async () => {
+  const config = join(dir, 'agent.yaml');
+  writeFileSync(config, (await client.run(['operator', 'create', 'agent', '--role', 'deployer'])).stdout);
+  const agent = new McpClient({ name: 'test', version: '1' });
+  const args = [join(dist, 'index.js'), 'mcp', '--config', config];
+  await agent.connect(new StdioClientTransport({ command: process.execPath, args }));
+  onTestFinished(() => agent.close());
+  await agent.listTools();
+  const call = async (name: string, more = {}) =>
+    (await agent.callTool({ name, arguments: { service: 'shop', ...more } })).structuredContent;
+
+  const saved = (await call('save_snapshot')) as { tasks: [{ id: string; result: { snapshot: SnapshotInfo } }] };
+  const [{ id: taskId, result }] = saved.tasks;
+  expect(await call('save_snapshot', { taskId })).toEqual(saved);
+  const { snapshots: listed, state } = (await call('list_snapshots')) as { snapshots: SnapshotInfo[]; state: object };
+  expect(listed).toContainEqual(result.snapshot);
+  expect(state).toMatchObject({ hosts: [{ nodeId: node.nodeId, problem: '' }] });
+  expect(await call('list_secrets')).toEqual({ service: 'shop', secrets: [] });
+
+  const inShell = clientOf(cluster, config);
+  expect((await inShell.run(['snapshots', 'status', 'shop'])).stdout).toContain('Last restore');
+  for (const verb of [['restore'], ['restore', '--undo'], ['discard'], ['off']]) {
+    const { stderr } = await cluster.cli(['snapshots', ...verb, 'shop', '--yes', '--config', config]);
+    expect(stderr).toContain('deployer agent may only list and save the snapshots of shop');
+  }
 });
 
 it('a restore ends a one-off command', async () => {
