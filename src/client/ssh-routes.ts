@@ -63,10 +63,15 @@ const stableMs = 30_000;
 /** A connection without sessions stays for this long. */
 const idleMs = 300_000;
 
+/** @param message includes what ssh has printed */
+export const isRefusedLogin = (message: string): boolean =>
+  /Permission denied|Host key verification failed|Too many authentication failures/.test(message);
+
 /** By default, fail2ban allows 4 refused logins in 10 minutes, and ufw's limit 5 connections in 30 seconds. */
 export function pauseAfterFailureMs(failures: number, message: string): number {
-  const isRefused = /Permission denied|Host key verification failed|Too many authentication failures/.test(message);
-  return isRefused ? Math.min(60_000 * 2 ** (failures - 1), 600_000) : Math.min(1000 * 2 ** failures, 15_000);
+  return isRefusedLogin(message)
+    ? Math.min(60_000 * 2 ** (failures - 1), 600_000)
+    : Math.min(1000 * 2 ** failures, 15_000);
 }
 
 export function createSshRoutes(deps: SshRoutesDeps): SshRoutes {

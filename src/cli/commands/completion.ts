@@ -1,12 +1,14 @@
 /**
  * `claudecluster completion` and the hidden `manual`. They generate the shell completion scripts and claudecluster(8)
- * from the command definitions, so both always match `--help`. The package installs their output.
+ * from the command definitions, so both always match `--help`. The package installs their output. For the names of
+ * services and nodes, the scripts call ../completion/complete.ts.
  */
 import type { Command } from 'commander';
 import { quoted } from '../../base/shell.ts';
 import { exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
+import { takesNames } from '../completion/name-position.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 export const register: Register = (program) => {
@@ -41,6 +43,8 @@ export interface CommandInfo {
   options: { flags: string; description: string }[];
   /** Names of the subcommands. */
   below: string[];
+  /** An argument, or the value of one of these options, is the name of a service or a node. */
+  names: { asArgument: boolean; afterOptions: { flags: string }[] };
 }
 
 /** Lists the command and all its visible subcommands, in the order of `--help`. */
@@ -59,6 +63,7 @@ export function describeCommands(command: Command, path: string[] = []): Command
       .visibleOptions(command)
       .map((option) => ({ flags: option.flags, description: describe(option) })),
     below: below.map((one) => one.name()),
+    names: takesNames(command),
   };
   return [own, ...below.flatMap((one) => describeCommands(one, [...path, one.name()]))];
 }
@@ -77,49 +82,86 @@ export function completionFor(shell: Shell, commands: CommandInfo[]): string {
 
 /** An option may have two long names, such as `--host, --node`. */
 const longNames = ({ flags }: { flags: string }): string[] => flags.match(/--[\w-]+/g) ?? [];
-const wordsAfter = ({ below, options }: CommandInfo): string => [...below, ...options.flatMap(longNames)].join(' ');
 const pathOf = ({ path }: CommandInfo): string => quoted(path.join(' '));
+const listOf = (words: string[]): string => quoted(words.join(' '));
 
-/** Shell code for both bash and zsh. It sets `typed` to the command so far and `words` to the candidates. */
-function lookUp(commands: CommandInfo[]): string {
+/**
+ * A function for both bash and zsh. It takes the word at the cursor and those before it, and prints the candidates. It
+ * fails where files fit too.
+ */
+function candidates(commands: CommandInfo[]): string {
   const known = commands.filter(({ path }) => path.length > 0).map(pathOf);
-  const cases = commands.map((one) => `    ${pathOf(one)}) words=${quoted(wordsAfter(one))} ;;`);
-  return `  for word in "$@"; do
+  const cases = commands.map((one) => {
+    const { asArgument, afterOptions } = one.names;
+    const variables = [
+      `below=${listOf(one.below)} flags=${listOf(one.options.flatMap(longNames))}`,
+      ...(asArgument ? ['named=1'] : []),
+      ...(afterOptions.length > 0 ? [`naming=${listOf(afterOptions.flatMap(longNames))}`] : []),
+    ];
+    return `    ${pathOf(one)}) ${variables.join(' ')} ;;`;
+  });
+  return `_claudecluster_candidates() {
+  local current="$1" word next typed= below= flags= named= naming=
+  shift
+  for word in "$@"; do
     next="\${typed:+$typed }$word"
     case "$next" in ${known.join('|')}) typed=$next ;; esac
   done
   case "$typed" in
 ${cases.join('\n')}
-  esac`;
+  esac
+  for word in "$@"; do
+    case " $naming " in *" \${word:--} "*) named=1 ;; esac
+  done
+  case "$current" in -*) named= ;; esac
+  printf '%s\\n' "$below"
+  if [ -n "$named" ] && printf '%s\\0' "$@" | command claudecluster complete 2>/dev/null; then return 0; fi
+  printf '%s\\n' "$flags"
+  return 1
+}`;
 }
 
 const bash = (commands: CommandInfo[]): string => `# bash completion for claudecluster
-_claudecluster_words() {
-  local word next typed= words=
-${lookUp(commands)}
-  printf '%s' "$words"
-}
+${candidates(commands)}
 _claudecluster() {
-  local words
-  words=$(_claudecluster_words "\${COMP_WORDS[@]:1:COMP_CWORD-1}")
-  mapfile -t COMPREPLY < <(compgen -W "$words" -- "\${COMP_WORDS[COMP_CWORD]}")
+  local offered current=\${COMP_WORDS[COMP_CWORD]#=}
+  if offered=$(_claudecluster_candidates "$current" "\${COMP_WORDS[@]:1:COMP_CWORD-1}"); then
+    compopt +o default 2>/dev/null
+  fi
+  mapfile -t COMPREPLY < <(compgen -W "$offered" -- "$current")
 }
 complete -o default -F _claudecluster claudecluster
 `;
 
+/** The package installs it as the body of `_claudecluster`, which zsh runs at the first Tab. */
 const zsh = (commands: CommandInfo[]): string => `#compdef claudecluster
-_claudecluster_words() {
-  local word next typed= words=
-${lookUp(commands)}
-  print -r -- "$words"
-}
+${candidates(commands)}
 _claudecluster() {
   local offered
-  offered=$(_claudecluster_words "\${(@)words[2,CURRENT-1]}")
-  compadd -- \${=offered} || _files
+  local -a before=("\${(@Q)words[2,CURRENT-1]}")
+  if compset -P 1 '--*='; then before+=("\${IPREFIX%=}"); fi
+  if offered=$(_claudecluster_candidates "$PREFIX" "\${before[@]}"); then
+    compadd -- \${=offered}
+  else
+    compadd -- \${=offered} || _files
+  fi
 }
-compdef _claudecluster claudecluster
+if [[ $funcstack[1] == _claudecluster ]]; then _claudecluster "$@"; else compdef _claudecluster claudecluster; fi
 `;
+
+/** It succeeds if a name fits at the cursor, and leaves the names in a variable. */
+const fishNames = `function __claudecluster_find_names
+  set -l before (commandline -opc)[2..]
+  set -l option (string match -r -- '^--[^=]+=' (commandline -ct))
+  if set -q option[1]
+    set -a before (string trim -r -c = -- $option)
+  else if string match -q -- '-*' (commandline -ct)
+    return 1
+  end
+  set -l names (printf '%s\\0' $before | command claudecluster complete 2>/dev/null); or return 1
+  set -g __claudecluster_names "$option"$names
+  return 0
+end`;
 
 function fish(commands: CommandInfo[]): string {
   const lines = commands.flatMap((one) => {
@@ -139,7 +181,12 @@ function fish(commands: CommandInfo[]): string {
       ),
     ];
   });
-  return `# fish completion for claudecluster\n${lines.join('\n')}\n`;
+  const naming = commands.flatMap(({ path, names }) =>
+    names.asArgument || names.afterOptions.length > 0 ? path.slice(0, 1) : [],
+  );
+  const findNames = `__fish_seen_subcommand_from ${[...new Set(naming)].join(' ')}; and __claudecluster_find_names`;
+  lines.push(`complete -c claudecluster -f -n ${quoted(findNames)} -a '$__claudecluster_names'`);
+  return `# fish completion for claudecluster\n${fishNames}\n${lines.join('\n')}\n`;
 }
 
 /** Escapes text for roff, where a leading dot or quote starts a request and a plain dash is a hyphen. */
