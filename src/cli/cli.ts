@@ -129,20 +129,30 @@ const printError = (ctx: Context, error: ClusterError): Promise<void> =>
 async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
   // rsync passes its own arguments, which must not be parsed as our options.
   if (argv[0] === 'rsh') return (await import('./compose/rsh.ts')).rsh(argv.slice(1));
+  const invocation: Invocation = { ctx, exitCode: exit.done };
+  if (argv[0] === 'complete') {
+    const { complete } = await import('./completion/complete.ts');
+    return complete(ctx, argv.slice(1), (words) => loadProgram(invocation, firstWord(words) ?? ''));
+  }
   const word = firstWord(argv) ?? '';
   if (word === '' && argv.includes(versionFlag)) {
     return dispatch(['version', ...argv.filter((one) => one !== versionFlag)], ctx);
   }
-  const invocation: Invocation = { ctx, exitCode: exit.done };
-  const program = createProgram(invocation);
-  const named = needAllCommands.includes(word) ? undefined : commands[word];
-  if (named === undefined) await registerAll(program);
-  else (await named()).register(program);
+  const program = await loadProgram(invocation, word);
   inheritSettings(program);
   // Lists `help` under the last heading. This comes last so that subcommands do not inherit the heading.
   program.helpCommand('help [command]', 'show help for a command');
   await program.parseAsync(argv, { from: 'user' });
   return invocation.exitCode;
+}
+
+/** Defines the command `word`, or all commands if it needs them or is unknown. */
+async function loadProgram(invocation: Invocation, word: string): Promise<CliCommand> {
+  const program = createProgram(invocation);
+  const named = needAllCommands.includes(word) || !Object.hasOwn(commands, word) ? undefined : commands[word];
+  if (named === undefined) await registerAll(program);
+  else (await named()).register(program);
+  return program;
 }
 
 async function registerAll(program: CliCommand): Promise<void> {
