@@ -5,6 +5,7 @@ import { type ExitCode, exit, exitCodesHelp, exitOfError } from '../client/exit-
 import { errorLines } from '../client/render/error.ts';
 import { paintAll } from '../client/render/text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import { herokuHint } from './heroku-hints.ts';
 import { CliCommand, type Invocation, type Register, withGlobals } from './register.ts';
 
 type Loader = () => Promise<{ register: Register }>;
@@ -138,6 +139,8 @@ async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
   if (word === '' && argv.includes(versionFlag)) {
     return dispatch(['version', ...argv.filter((one) => one !== versionFlag)], ctx);
   }
+  const hint = Object.hasOwn(commands, word) ? undefined : herokuHint(word);
+  if (hint !== undefined) throw new ClusterError('usage', `unknown command '${word}'`, { next: hint });
   const program = await loadProgram(invocation, word);
   inheritSettings(program);
   // Lists `help` under the last heading. This comes last so that subcommands do not inherit the heading.
@@ -228,7 +231,7 @@ async function reportError(thrown: unknown, argv: string[], ctx: Context): Promi
 
 function usageError(thrown: CommanderError, argv: string[]): ClusterError {
   const first = firstWord(argv);
-  const known = first !== undefined && first in commands ? ` ${first}` : '';
+  const known = first !== undefined && Object.hasOwn(commands, first) ? ` ${first}` : '';
   return new ClusterError('usage', thrown.message.replace(/^error: /, ''), {
     next: `claudecluster${known} --help`,
   });
