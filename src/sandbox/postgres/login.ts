@@ -1,14 +1,18 @@
-/** Lets the role `app`, and no other, log in over TCP. Each start repeats it, so it holds for data from anywhere. */
+/** Lets roles log in over TCP with their passwords. Each start repeats it, so it holds for data from anywhere. */
 import { execFile } from 'node:child_process';
 import { createHash, createHmac, pbkdf2Sync, randomBytes, randomInt } from 'node:crypto';
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { readOrEmpty } from '../../base/files.ts';
-import { applicationName } from '../../services/postgres.ts';
+import { applicationName, superuser } from '../../services/postgres.ts';
 
-/** The first rule that matches decides, so those of pg_hba.conf apply only to the Unix socket. */
-const tcpRules = `host all ${applicationName} 127.0.0.0/8 scram-sha-256
+/**
+ * The first rule that matches decides, so those of pg_hba.conf apply only to the Unix socket. Every program of the host
+ * reaches the port, and a script from another server may give the superuser a well-known password.
+ */
+const tcpRules = `host all ${superuser} all reject
+host all all 127.0.0.0/8 scram-sha-256
 host all,replication all all reject
 `;
 

@@ -61,7 +61,7 @@ longer(
 );
 
 longer(
-  'only `app` logs in over TCP, with the latest password and despite what the user has set',
+  'roles other than the superuser log in over TCP, with their latest passwords and despite what the user has set',
   { timeout: 120_000 },
   async () => {
     // The longest path whose socket is still in the state directory.
@@ -87,6 +87,8 @@ longer(
       asSuperuser(databaseUrl(state)),
       `ALTER ROLE app PASSWORD '${former.password}' VALID UNTIL '2001-01-01'`,
       `ALTER ROLE postgres PASSWORD '${access.password}'`,
+      `CREATE ROLE analyst LOGIN PASSWORD '${former.password}'`,
+      'CREATE ROLE without_password LOGIN',
       ...['port = 1', 'ssl = off', "log_statement = 'all'", 'default_transaction_read_only = on'].map(
         (one) => `ALTER SYSTEM SET ${one}`,
       ),
@@ -102,6 +104,9 @@ longer(
     for (const working of [`${url}_cache?sslmode=disable`, databaseUrl(state)])
       expect(await psql(working, `SELECT user -- ${access.password}`)).toBe('app\n');
     await expect(psql(databaseUrl(state, former))).rejects.toThrow('password authentication failed');
+    expect(await psql(databaseUrl(state, former).replace('app', 'analyst'), 'SELECT user')).toBe('analyst\n');
+    for (const role of ['analyst', 'without_password'])
+      await expect(psql(url.replace('app', role))).rejects.toThrow('password authentication failed');
     await expect(psql(asSuperuser(url))).rejects.toThrow('rejects connection');
     await server.stop();
     await expect(psql(url)).rejects.toThrow('closed the connection');
