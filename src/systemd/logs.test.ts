@@ -185,3 +185,20 @@ it.each<Partial<LogQuery>>([{ job: 'cleanup' }, { release: one }])(
     expect(reads).toBeLessThanOrEqual(3);
   },
 );
+
+const ofDatabase = (unit: string, MESSAGE: string) => ({ MESSAGE, _SYSTEMD_UNIT: `claudecluster-${unit}.service` });
+const withDatabases = [
+  ...[mark(one), markOf('postgres', one), markOf('redis.1', one), line('a'), lineOf('postgres', 'b')],
+  ...[ofDatabase('postgres@shop', 'c'), ofDatabase('postgres@shop-staging', 'd'), ofDatabase('redis@shop', 'e')],
+  ...[lineOf('redis.1', 'f'), mark(two), ofDatabase('postgres@shop', 'g')],
+];
+
+it.each<[Partial<LogQuery>, string[]]>([
+  [{}, ['v1 a', 'v1 job postgres b', 'v1 redis.1 f']],
+  [{ process: 'postgres' }, [' postgres c', ' postgres g']],
+  [{ process: 'redis' }, [' redis e', 'v1 redis.1 f']],
+  [{ job: 'postgres' }, ['v1 job postgres b']],
+])('the log of a service with databases, and a job and a process of their names, answers %j', (query, texts) => {
+  expect(read(withDatabases, query).texts).toEqual(texts);
+  expect(read(withDatabases, { ...query, cursor: read([]).cursor }).texts).toEqual(texts);
+});

@@ -2,12 +2,14 @@
  * The log of a service, with the source and the release of each line. A source is `web`, a slot, a replica or a job, and
  * has its own identifier in the journal. Root marks every change of a source's release there, and its following lines
  * belong to that release. A service can neither write a mark nor add lines to another service's log, because the
- * journal itself records the user and the unit of each entry.
+ * journal itself records the user and the unit of each entry. A database is a source too, which has only its unit and
+ * belongs to no release.
  */
 import { isBuildHash } from '../base/build-hash.ts';
 import { namesIn, readTextOrNull } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import { rehearsalJob } from '../ports/rehearsal.ts';
+import { type Engine, engines, unitOf } from '../services/databases.ts';
 import type { LogSearch } from '../services/log-signs.ts';
 import { isSelected, processOf } from '../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../services/messages.ts';
@@ -38,6 +40,17 @@ export interface LogSource {
 
 /** The marks and the identifier of `web` name no source. */
 const web = '';
+/** A schedule may be named after a database, but no name has a colon. */
+const databaseSource = ({ kind }: Engine): string => `:${kind}`;
+const engineOf = (source: string): Engine | undefined => engines.find((engine) => databaseSource(engine) === source);
+const databaseSpans: Span[] = engines.map((engine) => ({
+  source: databaseSource(engine),
+  from: undefined,
+  to: undefined,
+  release: '',
+  version: '',
+  uid: null,
+}));
 const pageBytesMax = 1_000_000;
 const lineLengthMax = 48 * 1024;
 const marksMax = 2_000;
@@ -50,7 +63,7 @@ const before = 'before:';
 export function readServiceLog(source: LogSource, query: LogSearch): LogPage {
   const { service, cursor, limit, release, pattern, sinceMs = source.nowMs } = query;
   const { reverse, after } = parseCursor(cursor);
-  const spans = readSpans(source, service).filter(
+  const spans = [...readSpans(source, service), ...databaseSpans].filter(
     (span) => (!release || span.release === release) && isSourceSelected(query, span.source),
   );
   const page: LogPage = { lines: [], cursor: cursor || beginning, more: false };
@@ -84,7 +97,7 @@ function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined
   return { reverse, after };
 }
 
-const isJob = (source: string): boolean => processOf(source) === source;
+const isJob = (source: string): boolean => processOf(source) === source && engineOf(source) === undefined;
 
 /** The guard asks for one slot, because both may run the same release. */
 const isSourceSelected = (query: LogQuery, source: string): boolean =>
@@ -92,7 +105,7 @@ const isSourceSelected = (query: LogQuery, source: string): boolean =>
 
 function writerOf(source: string): Pick<LogLine, 'process' | 'job'> {
   if (source === web || isSlot(source)) return {};
-  return isJob(source) ? { job: source } : { process: source };
+  return isJob(source) ? { job: source } : { process: engineOf(source)?.kind ?? source };
 }
 
 function lineOf({ fields }: JournalEntry, span: Span, mask = (text: string) => text): LogLine {
@@ -182,21 +195,24 @@ function matchesOf(service: string, sources: string[], webUnits: string[], users
   const units = sources.flatMap((source) =>
     source === web ? webUnits : isJob(source) ? [] : unitsOf(service, source),
   );
-  const identifiers = sources.flatMap((source) =>
-    source !== web ? logIdentifier(service, source) : users.length === 0 ? [] : `ccs-${service}`,
-  );
+  const identifiers = sources
+    .filter((source) => engineOf(source) === undefined)
+    .flatMap((source) => (source !== web ? logIdentifier(service, source) : users.length === 0 ? [] : `ccs-${service}`));
   const byUnit = units.map((unit) => `_SYSTEMD_UNIT=${unit}`);
   if (identifiers.length === 0) return byUnit;
   const byUser = [...identifiers.map((identifier) => `SYSLOG_IDENTIFIER=${identifier}`), ...users];
   return byUnit.length === 0 ? byUser : [...byUnit, '+', ...byUser];
 }
 
-const unitsOf = (service: string, replica: string): string[] => [
-  replicaUnit(service, replica),
-  ...(isSlot(replica) ? [checkUnit(service, replica)] : []),
-];
+function unitsOf(service: string, source: string): string[] {
+  const engine = engineOf(source);
+  if (engine !== undefined) return [`${unitOf(engine, service)}.service`];
+  return [replicaUnit(service, source), ...(isSlot(source) ? [checkUnit(service, source)] : [])];
+}
 
 function sourceOf(service: string, { fields }: JournalEntry): string {
+  const database = databaseSpans.find(({ source }) => unitsOf(service, source).includes(textOf(fields._SYSTEMD_UNIT)));
+  if (database !== undefined) return database.source;
   const replica = /^claudecluster-(?:process|check)-(.+)@/.exec(textOf(fields._SYSTEMD_UNIT))?.[1];
   const [identifier, prefix] = [textOf(fields.SYSLOG_IDENTIFIER), logIdentifier(service, '')];
   return replica ?? (identifier.startsWith(prefix) ? identifier.slice(prefix.length) : web);

@@ -68,6 +68,13 @@ it('logs, jobs and reports mask the password', async () => {
   }
 });
 
+it('the log of the database appears only on request', async () => {
+  await shell('psql -c "TABLE misspelt"; true');
+  const logs = async (...flags: string[]): Promise<string> => (await client.run(['logs', 'shop', ...flags])).stdout;
+  expect(await logs('--process', 'postgres')).toMatch(/postgres \| .*relation "misspelt" does not exist/);
+  expect(await logs()).not.toContain('misspelt');
+});
+
 it('the database restarts after a crash, and its port is never free', async () => {
   const url = await shell('echo $DATABASE_URL');
   const pid = serverPid();

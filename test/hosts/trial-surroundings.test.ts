@@ -102,7 +102,7 @@ it('a first release that crashes while its databases run is blocked', { timeout 
 it('a release that crashes beside the old one while Redis is frozen is not blocked', { timeout }, async () => {
   const result = await deployDuring({ last: 'ask();' }, () => systemctl('kill', '--signal=STOP', redis));
   await systemctl('kill', '--signal=CONT', redis);
-  expectFailure(result, false, /the Redis of shop was down.*journalctl -u claudecluster-redis@shop/);
+  expectFailure(result, false, /the Redis of shop was down.*claudecluster logs shop --process redis/);
 });
 
 it('a release in place that never recovers from a killed PostgreSQL is not blocked', { timeout }, async () => {

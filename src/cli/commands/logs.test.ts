@@ -170,6 +170,12 @@ describe('logs of processes and jobs', () => {
     expect([code, err()]).toEqual([2, expect.stringContaining(advice)]);
   });
 
+  it('knows only the databases that the service has, also while their logs are empty', async () => {
+    const detail = { ...fakeProcessesDetail(), data: { hosts: ['n1'], pinned: true, database: 'postgres' as const } };
+    expect((await logs('--process postgres', filtered, detail)).code).toBe(0);
+    expect((await logs('--process redis', filtered, detail)).err()).toContain('one of web, worker, beat, postgres');
+  });
+
   it('shows the lines of a process that only a rolled-back release had', async () => {
     expect((await logs('--process worker', filtered, fakeServiceDetail())).out()).toContain('worker.2 | line 2');
   });

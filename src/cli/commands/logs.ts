@@ -46,7 +46,7 @@ export const register: Register = (program) => {
     )
     .option(
       '--process <name>',
-      'only lines of this process, such as web or worker, or of one replica, such as worker.2 (default: all)',
+      'only lines of this process or replica, such as web or worker.2, or of postgres or redis (default: all but the databases)',
     )
     .option(
       '--job <name>',
@@ -65,6 +65,7 @@ export const register: Register = (program) => {
       'claudecluster logs -f --env staging    in the directory of the project',
       'claudecluster logs shop --node host2 --since 1h',
       'claudecluster logs shop --process worker',
+      'claudecluster logs shop --process postgres',
       'claudecluster logs shop --requests -f',
       'claudecluster logs shop --job cleanup --since 24h',
       'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',

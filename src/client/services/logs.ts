@@ -8,6 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { rehearsalJob } from '../../ports/rehearsal.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { webProcess } from '../../ports/services.ts';
+import { enginesOf } from '../../services/databases.ts';
 import { isProcessOrReplica, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
@@ -27,7 +28,7 @@ const maxPages = 32;
 /** A follower stops reading while this many lines wait to be printed. */
 const maxWaitingLines = 20_000;
 
-/** `process` is a process or one of its replicas. */
+/** `process` is a process, one of its replicas, or the kind of a database. */
 export interface LogRequest extends LogWriter {
   service: string;
   /** Default: all hosts of the service. */
@@ -211,11 +212,12 @@ function missingDomain({ name, urls = [], partial }: MaybePartial<ServiceDetail>
 
 /** The error for a process or a job that the service does not have now, or null. A partial view does not know them all. */
 function unknownWriter(detail: MaybePartial<ServiceDetail>, { process, job }: LogWriter): ClusterError | null {
-  const { name, nodes, singletons = [], schedules = [], partial } = detail;
+  const { name, nodes, singletons = [], schedules = [], data, partial } = detail;
   const running = nodes.filter(({ release }) => release !== null).map(({ processes }) => processes);
   const processes = [...running.flatMap((all) => all ?? { name: webProcess }), ...singletons].map((one) => one.name);
+  const databases = enginesOf(data).map(({ kind }) => kind);
   const known = {
-    process: running.length === 0 ? [webProcess, ...processes] : [...new Set(processes)],
+    process: [...new Set([...(running.length === 0 ? [webProcess] : []), ...processes, ...databases])],
     job: [...schedules.map((one) => one.name), oneOffJob, ...(job === rehearsalJob ? [job] : [])],
   };
   const [kind, other] = job === undefined ? (['process', 'job'] as const) : (['job', 'process'] as const);

@@ -1,7 +1,7 @@
 /** The phrases that several rows of causes.ts share, or that the guard also needs when it refuses a start. Pure. */
 
 import type { MissingData } from '../../ports/conditions.ts';
-import { type DatabaseKind, type Engine, postgres, redis, unitOf } from '../databases.ts';
+import { type DatabaseKind, type Engine, postgres, redis } from '../databases.ts';
 import { describeMissing } from '../known-data.ts';
 import type { DatabaseFacts, FailureFacts } from '../messages/failure-facts.ts';
 import type { ServiceRollback } from '../messages.ts';
@@ -20,7 +20,7 @@ export const nameDatabase = (kind: DatabaseKind, service: string): string =>
 
 export function adviseOnDatabase({ kind, log }: DatabaseFacts, service: string): string {
   const engine = engineOf(kind);
-  const where = log ?? `\`journalctl -u ${unitOf(engine, service)}\` on that host`;
+  const where = log ?? `\`claudecluster logs ${service} --process ${kind}\``;
   return `check ${where}, and deploy again when ${engine.product} accepts connections`;
 }
 

@@ -25,6 +25,8 @@ interface DatabaseDeps {
   env: Record<string, string>;
   /** The host has had its files, and they are gone. */
   isMissing(): boolean;
+  /** Adds its output to the service's log. */
+  log(lines: string[]): void;
 }
 
 const restartMs = 2_000;
@@ -66,7 +68,10 @@ export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): Da
         signal,
         collationMark: collationMarkIn(paths.base),
         env: { ...env, [markVariable]: `${paths.base}/${engine.kind}` },
-        onLines: (lines) => logger.info({ lines }, engine.product),
+        onLines(lines) {
+          logger.info({ lines }, engine.product);
+          deps.log(lines);
+        },
       }).catch(fail);
       void server?.exited.then(() => restart(signal));
     });

@@ -128,6 +128,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       logger,
       env,
       isMissing: (): boolean => isDatabaseMissing(guard, engine),
+      log: (lines): void =>
+        shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), release: '', version: '', process: engine.kind, text }))),
     }),
   );
   const jobs = createJobs({

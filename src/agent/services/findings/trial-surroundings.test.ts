@@ -87,7 +87,7 @@ describe('the database of a release that fails', () => {
     [
       'is back before the failure',
       ['', down, '', ''],
-      /PostgreSQL of shop was down.*journalctl -u claudecluster-postgres@shop/,
+      /PostgreSQL of shop was down.*claudecluster logs shop --process postgres/,
     ],
     ['was down from the beginning', [down, ''], /was down/],
     ['is busy with its commands', ['', busy], /^blocked$/],
