@@ -197,7 +197,9 @@ function matchesOf(service: string, sources: string[], webUnits: string[], users
   );
   const identifiers = sources
     .filter((source) => engineOf(source) === undefined)
-    .flatMap((source) => (source !== web ? logIdentifier(service, source) : users.length === 0 ? [] : `ccs-${service}`));
+    .flatMap((source) =>
+      source !== web ? logIdentifier(service, source) : users.length === 0 ? [] : `ccs-${service}`,
+    );
   const byUnit = units.map((unit) => `_SYSTEMD_UNIT=${unit}`);
   if (identifiers.length === 0) return byUnit;
   const byUser = [...identifiers.map((identifier) => `SYSLOG_IDENTIFIER=${identifier}`), ...users];

@@ -1,4 +1,4 @@
-/** `claudecluster database import` and `reindex`. The host's end is sandbox/postgres/serve.ts. */
+/** `claudecluster database connect`, `import` and `reindex`. The host's end is sandbox/postgres/serve.ts. */
 
 import { accessSync, constants, createReadStream, statSync } from 'node:fs';
 import { resolve } from 'node:path';
@@ -19,6 +19,7 @@ import {
   reindexCommand,
 } from '../../services/database-import.ts';
 import type { OneOffInput } from '../../services/one-off-protocol.ts';
+import { connectDatabase } from '../database/connect.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';
 import { commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
@@ -44,8 +45,17 @@ interface HostCommand {
 export const register: Register = (program) => {
   const example = 'claudecluster database import shop shop.dump';
   const database = withGlobals(program.command('database'))
-    .description("import a dump into a service's PostgreSQL, or rebuild its indexes")
-    .examples(example);
+    .description("connect to a service's PostgreSQL, import a dump, or rebuild its indexes")
+    .examples('claudecluster database connect shop', example);
+  withNamedService(withVia(withGlobals(database.command('connect'))))
+    .description('open a local port for a database client, and print its URL')
+    .option('--read-only', 'admit only a login that cannot write (default: log in as the application does)')
+    .option('--port <number>', 'port to listen on at 127.0.0.1; 0 picks a free port', '0')
+    .examples('claudecluster database connect shop', 'claudecluster database connect shop --read-only --port 15432')
+    .runs(
+      onService(connectDatabase),
+      '\nIt runs until Ctrl-C, and its password ends with it.\nExit codes: 0 done · 1 unexpected error or denied · 2 usage · 3 refused',
+    );
   withNamedService(withVia(withGlobals(database.command('import'))))
     .description('replace the database of a stopped service with a dump, and keep the old one beside it')
     .argument('<FILE>', 'the output of `pg_dump -Fc` or `pg_dump --create`, or - for standard input')

@@ -21,6 +21,8 @@ interface SuperviseOptions extends GlobalOptions {
   databaseImport?: boolean;
   skipFailed?: boolean;
   reindex?: boolean;
+  connect?: boolean;
+  readOnly?: boolean;
   files?: string[];
   imageNetwork?: string[];
 }
@@ -38,6 +40,8 @@ export const register: Register = (program) => {
     .addOption(new Option('--database-import', 'with --services-of: import the dump on standard input').hideHelp())
     .addOption(new Option('--skip-failed', 'with --database-import: leave out what fails').hideHelp())
     .addOption(new Option('--reindex', 'with --database-import: rebuild indexes instead').hideHelp())
+    .addOption(new Option('--connect', 'with --database-import: relay a database client instead').hideHelp())
+    .addOption(new Option('--read-only', 'with --connect: keep it from writing').hideHelp())
     .addOption(new Option('--files <arguments...>', 'with --services-of: run the file server').hideHelp())
     .addOption(new Option('--image-network <arguments...>', "with --services-of: keep an image's network").hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')

@@ -7,6 +7,7 @@ import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/requests/runs.ts';
 import { importCommand, reindexCommand } from '../../services/database-import.ts';
+import { connectCommand } from '../../services/database-tunnel.ts';
 import { type FrameKind, readFrames, receivedCommand, writeFrame, written } from '../../services/one-off-protocol.ts';
 import { isOfOneOff } from '../../services/overlays/views.ts';
 import { type Destination, describeEntrypoint, type Entry, invocationOf } from '../image/enter.ts';
@@ -18,7 +19,7 @@ export interface OneOffHost extends Surroundings, Destination {
   version: string;
   /** A program and its arguments that start the command. Default: none. */
   wrapper?: string[];
-  /** Node.js and the arguments that replace `importCommand` and `reindexCommand`. */
+  /** Node.js and the arguments that replace the commands of `claudecluster database`. */
   importProgram?: string[];
   /** Receives the id of the process that leads the command's session. */
   onSpawn?(pid: number): void;
@@ -105,6 +106,7 @@ function withOwnProgram(argv: string[], { importProgram }: OneOffHost): string[]
   const program = ['/usr/bin/env', '-u', 'NODE_OPTIONS', ...importProgram];
   if (argv[0] === importCommand) return [...program, ...argv.slice(1)];
   if (argv[0] === reindexCommand) return [...program, '--reindex'];
+  if (argv[0] === connectCommand) return [...program, '--connect', ...argv.slice(1)];
   return argv;
 }
 

@@ -3,10 +3,13 @@ import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { hasDatabase, socketDirectory } from '../../services/postgres.ts';
 import { reindex } from './collations/reindex.ts';
+import { serveTunnel } from './connect/tunnel.ts';
 import { importDump } from './import/import.ts';
 
-/** The flags of the program. Without --reindex, it imports. */
+/** The flags of the program. Without --reindex or --connect, it imports. */
 interface Flags {
+  connect?: boolean;
+  readOnly?: boolean;
   reindex?: boolean;
   skipFailed?: boolean;
 }
@@ -18,6 +21,7 @@ async function run(flags: Flags, signal: AbortSignal): Promise<object> {
     const next = 'deploy it with `database: postgres`, and without a PGHOST of its own';
     throw new ClusterError('refused', 'the service does not use a database of its own', { next });
   }
+  if (flags.connect) return serveTunnel(state, flags.readOnly === true, signal);
   return importDump(state, flags.skipFailed === true, signal);
 }
 

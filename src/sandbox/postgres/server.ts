@@ -25,6 +25,8 @@ export type Server = Programs & DatabaseServer<TcpEndpoint>;
 
 const defaultPort = 5432;
 const socketName = (port: number): string => `.s.PGSQL.${port}`;
+/** The name under which clients find the socket, whatever the server's port is. */
+export const socketOf = (state: string): string => join(socketDirectory(state), socketName(defaultPort));
 /** PostgreSQL refuses root. In a user namespace, root has another id and keeps its files. */
 const asAnotherUser = ['unshare', '--map-user=65534', '--map-group=65534', '--'];
 
@@ -94,7 +96,7 @@ async function prepareReach(state: string, tcp: TcpEndpoint | undefined, { onLin
 
 /** Gives the socket its usual name, and the application its password. Throws errno errors. */
 async function admit(state: string, { bin }: Programs, access: DatabaseAccess, options: ServerOptions): Promise<void> {
-  const usual = join(socketDirectory(state), socketName(defaultPort));
+  const usual = socketOf(state);
   rmSync(usual, { force: true });
   symlinkSync(socketName(access.port), usual);
   const env = { ...options.env, ...clientVariables(state, superuser), PGOPTIONS: loginOptions };

@@ -129,7 +129,9 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       env,
       isMissing: (): boolean => isDatabaseMissing(guard, engine),
       log: (lines): void =>
-        shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), release: '', version: '', process: engine.kind, text }))),
+        shared.writeLog(
+          lines.map((text) => ({ at: clock.wallIso(), release: '', version: '', process: engine.kind, text })),
+        ),
     }),
   );
   const jobs = createJobs({

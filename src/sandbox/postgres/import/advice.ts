@@ -40,7 +40,7 @@ export const advice = {
 export function adviceFor(message: string): string {
   if (/unsupported version/.test(message)) return advice.newer;
   if (/accessed by other users/.test(message))
-    return 'wait for a running snapshot or rebuild of indexes, end other `run` commands of the service, and import again';
+    return 'wait for a running snapshot or rebuild of indexes, end the `run` and `database connect` commands of the service, and import again';
   if (/input file|end of file|tar |uncompress/.test(message)) return advice.incomplete;
   return 'import again';
 }
