@@ -96,7 +96,7 @@ const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claud
 const startCommand = ({ name, move }: ServiceView): string =>
   move?.isRunning ? `claudecluster services move ${name} --to ${move.to}` : `claudecluster start ${name}`;
 
-/** `claudecluster logs` and `restart` leave the database out. The supervisor of `dev up` restarts it by itself. */
+/** `claudecluster restart` leaves the database out. The supervisor of `dev up` restarts it by itself. */
 function repairDatabase(
   engine: Engine,
   { name }: ServiceView,
@@ -106,7 +106,7 @@ function repairDatabase(
   const unit = unitOf(engine, name);
   return databaseLog
     ? `see ${databaseLog}`
-    : `on ${nodeId}, read \`journalctl -u ${unit}\`, then run \`systemctl restart ${unit}\``;
+    : `read \`claudecluster logs ${name} --process ${engine.kind}\`, then run \`systemctl restart ${unit}\` on ${nodeId}`;
 }
 
 function* ofHealth(view: ServiceView): Generator<Condition> {
