@@ -94,16 +94,23 @@ async function prepareReach(state: string, tcp: TcpEndpoint | undefined, { onLin
   };
 }
 
+/** Sets the password of the application's role in the running server. Throws ClusterError. */
+export async function setPassword(state: string, password: string, options: ServerOptions = {}): Promise<void> {
+  const env = { ...options.env, ...clientVariables(state, superuser), PGOPTIONS: loginOptions };
+  const psql = [join(programsFor(state).bin, 'psql'), '--no-psqlrc', '--no-password', '--set=ON_ERROR_STOP=1'];
+  const failure = await start([...psql, 'template1'], { env }, loginStatement(password)).failure;
+  if (failure !== null) throw failure;
+}
+
 /** Gives the socket its usual name, and the application its password. Throws errno errors. */
-async function admit(state: string, { bin }: Programs, access: DatabaseAccess, options: ServerOptions): Promise<void> {
+async function admit(state: string, access: DatabaseAccess, options: ServerOptions): Promise<void> {
   const usual = socketOf(state);
   rmSync(usual, { force: true });
   symlinkSync(socketName(access.port), usual);
-  const env = { ...options.env, ...clientVariables(state, superuser), PGOPTIONS: loginOptions };
-  const psql = [join(bin, 'psql'), '--no-psqlrc', '--no-password', '--set=ON_ERROR_STOP=1', 'template1'];
-  const failure = await start(psql, { env }, loginStatement(access.password)).failure;
   // The user can repair a role only in a running database.
-  if (failure !== null) options.onLines?.([`the password of ${applicationName} was not set: ${failure.message}`]);
+  await setPassword(state, access.password, options).catch(({ message }: Error) =>
+    options.onLines?.([`the password of ${applicationName} was not set: ${message}`]),
+  );
 }
 
 /**
@@ -137,8 +144,7 @@ export async function startServer(state: string, options: ServerOptions = {}): P
   while (!signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined) {
     const { 0: pid, 7: status } = linesOf(serverLock(state));
     if (Number(pid) !== child.pid || status !== 'ready') continue;
-    if (access)
-      await admit(state, programs, access, options).catch((thrown) => stop().then(() => Promise.reject(thrown)));
+    if (access) await admit(state, access, options).catch((thrown) => stop().then(() => Promise.reject(thrown)));
     return { ...programs, exited: failure, endpoint, stop };
   }
   await stop();
