@@ -20,6 +20,7 @@ import { rebootRequestSchema } from '../cluster/reboot/api.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
+import { passwordRequestSchema } from '../deploy/passwords/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { approvalSchema, deployRequestSchema } from '../deploy/service-api.ts';
 import type { BuildOrder } from '../ports/builds.ts';
@@ -191,6 +192,14 @@ export function scheduleChange({ json }: DocumentMessage): AuditText {
     what: `service ${service}: ${action} the job ${schedule}${run}, by ${by || 'unknown'}`,
     stopsOrRollsBack: action === 'pause' || action === 'stop',
   };
+}
+
+/** The withdrawal only completes that change, and the host does it by itself too. */
+export function passwordChange({ json }: DocumentMessage): AuditText | null {
+  const parsed = parseAs(json, passwordRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid request about passwords' };
+  const { service, step, by } = parsed.value;
+  return step === 'add' ? { what: `service ${service}: database rotate, by ${by || 'unknown'}` } : null;
 }
 
 export function maintenanceChange({ json }: DocumentMessage): AuditText {

@@ -16,6 +16,7 @@ import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import { type MaintenanceResult, maintenanceResultSchema } from '../deploy/domains/maintenance-api.ts';
+import { type PasswordState, passwordStateSchema } from '../deploy/passwords/api.ts';
 import { type RehearsalProgress, rehearsalProgressSchema } from '../deploy/rehearsal/api.ts';
 import {
   type DeployPlan,
@@ -271,6 +272,7 @@ export const readMaintenance: Reader<MaintenanceResult> = reader(
   maintenanceResultSchema.loose(),
   'the state of a maintenance',
 );
+export const readPasswordState: Reader<PasswordState> = reader(passwordStateSchema.loose(), 'the state of passwords');
 export const readSnapshotResult: Reader<SnapshotCalls[SnapshotAction]['result']> = reader(
   z.looseObject({}).nullable(),
   'an answer about snapshots',

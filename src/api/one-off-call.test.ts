@@ -83,6 +83,7 @@ it('only `outside` and the commands for the database ask the host for a sandbox 
   expect(JSON.stringify(audited)).toContain('service shop: run outside the image: true');
   for (const program of [importCommand, reindexCommand, 'true']) await run([program]);
   expect(requested.slice(-4).map((one) => 'outside' in one)).toEqual([true, true, true, false]);
+  expect(requested.slice(-4).map((one) => 'usesNoPassword' in one)).toEqual([false, true, true, false]);
 });
 
 it('a direct command runs, and the audit log says that it skips the entrypoint', async () => {

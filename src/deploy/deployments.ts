@@ -18,8 +18,8 @@
  * model/ defines the data that the steps share. Clients get views/ through service-api.ts.
  *
  * The other folders are features. builds/ runs before step 1, rehearsal/ between two plans, quorum/ extends steps 2 to 4,
- * and watch/ may roll back after the end. assignments/, domains/, notifications/, schedules/, secrets/ and snapshots/
- * also work between deployments.
+ * and watch/ may roll back after the end. assignments/, domains/, notifications/, passwords/, schedules/, secrets/ and
+ * snapshots/ also work between deployments.
  */
 
 import { createPrefixReader } from '../base/prefix-reader.ts';
@@ -64,6 +64,7 @@ import {
   readDefinition,
   unlessRemoved,
 } from './model/definition.ts';
+import { changePasswords } from './passwords/change.ts';
 import { createRebootServices } from './reboot.ts';
 import { followRehearsal, startRehearsal } from './rehearsal/rehearsal.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
@@ -382,6 +383,7 @@ function createServiceControl(
         await certificates.change(change, (await deps.raft.leadership()).epoch).finally(wake);
       }),
     changeMaintenance: (request) => asLeader(() => changeMaintenance(deps, request, existing)),
+    changePasswords: ({ service, step }) => asLeader(async () => changePasswords(deps, await existing(service), step)),
     snapshots: (request) => asLeader(() => (snapshotCalls[request.action] as CallSnapshots)(request)),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),

@@ -40,6 +40,7 @@ import type { AdmitRequest, FinishedBuild, LocalAdmitRequest } from './builds/ap
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { HostFailure } from './model/record.ts';
+import type { PasswordRequest, PasswordState } from './passwords/api.ts';
 import {
   type PlannedRehearsal,
   type RehearsalProgress,
@@ -549,6 +550,8 @@ export interface ServiceControl {
   changeDomains(change: DomainsChange): Promise<void>;
   /** Returns when the responding proxies have the change. Throws 'not-found', or 'refused' without a domain. */
   changeMaintenance(request: MaintenanceRequest): Promise<MaintenanceResult>;
+  /** Only the leader serves it. Throws 'not-found', or 'refused' without a database. */
+  changePasswords(request: PasswordRequest): Promise<PasswordState>;
   /** Only the leader serves it. */
   snapshots: CallSnapshots;
   /** Returns the labels by node. */

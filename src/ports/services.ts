@@ -270,6 +270,10 @@ export interface Adoption {
   bypassed?: string;
 }
 
+/** The programs that get the passwords of the databases at their start. */
+export const passwordHolders = ['processes', 'commands', 'snapshots'] as const;
+export type PasswordHolder = (typeof passwordHolders)[number];
+
 /** A job is one run of a release's command for the whole cluster. */
 export const jobKinds = ['releaseCommand', 'afterCommand'] as const;
 export type JobKind = (typeof jobKinds)[number];
@@ -381,6 +385,8 @@ export interface InstanceSummary extends InstanceFindings {
   /** The same two for its Redis. */
   redisPort?: number;
   redisUrlAwaits?: 'database' | 'processes';
+  /** Present while its databases accept old passwords too. */
+  oldPasswordHolders?: PasswordHolder[];
   /** Present while the host has a plan of rounds. */
   rounds?: RoundsState;
 }

@@ -8,8 +8,16 @@ import { byKind, type DatabaseKind, type Engine } from './databases.ts';
 
 export interface DatabaseAccess {
   port: number;
+  /** The one that programs get. */
   password: string;
+  /** While the password is being replaced, the database accepts these too. */
+  alsoAccepted?: string[];
 }
+
+export const passwordsOf = ({ password, alsoAccepted = [] }: DatabaseAccess): string[] => [password, ...alsoAccepted];
+
+/** Each unfinished change of a password adds one. */
+export const passwordsMax = 8;
 
 export type Accesses = { [Kind in DatabaseKind]?: DatabaseAccess | undefined };
 
@@ -21,6 +29,8 @@ export interface DatabaseRunner {
   stop(): Promise<void>;
   /** Known after a start, unless the database has only its Unix socket. */
   access(): DatabaseAccess | undefined;
+  /** Applies other passwords to the running database, to its next start, and to the programs that start from now on. */
+  changeAccess(access: DatabaseAccess): Promise<void>;
   /** What its next start would use. Like `adopt`, it is absent where nodes share their ports. Never throws. */
   storedAccess?(): DatabaseAccess | undefined;
   /** Makes the next start use the login that a moved service had, unless that port is taken. Throws errno errors. */
@@ -40,6 +50,8 @@ export const databaseAddress = '127.0.0.1';
 
 const passwordFile = ({ field }: Engine, base: string): string => join(base, `${field}-password`);
 const isPassword = (value: unknown): value is string => typeof value === 'string' && /^[0-9a-f]{48}$/.test(value);
+export const isPasswordList = (value: unknown): value is string[] =>
+  Array.isArray(value) && value.length > 0 && value.length <= passwordsMax && value.every(isPassword);
 export const newPassword = (): string => randomBytes(24).toString('hex');
 
 /** The password in a service's base directory, if this process may read it. Never throws. */
@@ -52,8 +64,16 @@ export function storedPassword(engine: Engine, base: string): string | undefined
 export const readAccess = (file: string): DatabaseAccess | undefined => parseAccess(readFields(file));
 
 export function parseAccess(value: unknown): DatabaseAccess | undefined {
-  const { port, password } = isRecord(value) ? value : ({} as Fields);
-  return typeof port === 'number' && isPassword(password) ? { port, password } : undefined;
+  const { port, password, alsoAccepted } = isRecord(value) ? value : ({} as Fields);
+  if (typeof port !== 'number' || !isPassword(password)) return undefined;
+  return { port, password, ...(isPasswordList(alsoAccepted) && { alsoAccepted }) };
+}
+
+/** A database that restarts during a change of its password keeps accepting those of the running processes. */
+export function resumeAccess(opened: DatabaseAccess, before: DatabaseAccess | undefined): DatabaseAccess {
+  if (before?.port !== opened.port || !passwordsOf(before).includes(opened.password)) return opened;
+  const alsoAccepted = passwordsOf(before).filter((one) => one !== opened.password);
+  return alsoAccepted.length === 0 ? opened : { ...opened, alsoAccepted };
 }
 
 /** The values to mask in the output of a service's programs. */
@@ -95,6 +115,7 @@ export async function openAccess(engine: Engine, base: string, holder: PortHolde
 
 /** Returns it. Throws errno errors. */
 export function storePassword(engine: Engine, base: string, password: string): string {
+  if (storedPassword(engine, base) === password) return password;
   // The guard's own disk makes files readable for the daemon.
   writeTextAtomic(passwordFile(engine, base), password, createDisk(), 0o600);
   return password;

@@ -6,6 +6,9 @@ export const importCommand = 'claudecluster-database-import';
 /** The same for `database reindex`, which reads nothing and prints a `ReindexResult`. */
 export const reindexCommand = 'claudecluster-database-reindex';
 
+/** These commands reach PostgreSQL through its Unix socket. So does `database connect`. */
+export const isDatabaseCommand = (program: string): boolean => program.startsWith('claudecluster-database-');
+
 /** Begins the names of the database and the role of an import that has not finished. */
 export const stagingPrefix = 'claudecluster_import_';
 

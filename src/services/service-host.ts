@@ -51,8 +51,8 @@ export interface HealthyStart {
 
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
-  /** `outside` is as in `Command`. */
-  | { verb: 'start-one-off'; id: string; outside?: true }
+  /** `outside` is as in `Command`. With `usesNoPassword`, no change of the databases' passwords waits for its end. */
+  | { verb: 'start-one-off'; id: string; outside?: true; usesNoPassword?: true }
   | { verb: 'stop-run'; id: string };
 
 export type SnapshotTaskRequest =
@@ -109,6 +109,10 @@ export type HostRequest =
   | { verb: 'check-data'; acceptEmpty?: true }
   /** Records that a start has become healthy, or else runs the data check of the overlays. */
   | { verb: 'check-overlays'; healthy?: HealthyStart }
+  /** Gives the databases new passwords beside their old ones. Each repetition adds others. */
+  | { verb: 'add-passwords' }
+  /** Makes the databases refuse their old passwords, unless a program still has them. */
+  | { verb: 'withdraw-passwords' }
   | { verb: 'floor'; below: string }
   | RunRequest
   | BuildCommand

@@ -9,7 +9,7 @@ import { type Accesses, type DatabaseAccess, readAccess } from '../services/data
 import { byKind, type Engine } from '../services/databases.ts';
 import { nodeVariables } from '../services/environment.ts';
 import { readProxyHttp } from '../services/proxy-settings.ts';
-import { storedValues } from '../services/secrets/revisions.ts';
+import { type SecretFiles, storedValues } from '../services/secrets/revisions.ts';
 import type { ServicePaths } from './service-paths.ts';
 
 export interface Credential {
@@ -30,6 +30,7 @@ export interface Credential {
 }
 
 type Writer = ServiceGuardDeps & { paths: ServicePaths };
+type MaskWriter = SecretFiles & { paths: ServicePaths };
 
 export const credentialFile = ({ secrets }: ServicePaths, unit: string): string => join(secrets, unit);
 
@@ -48,7 +49,7 @@ export function writeCredential(guard: Writer, unit: string, credential: Credent
 export const readCredential = (dir: string): Credential => fieldsOf(readTextOrNull(join(dir, 'secrets')) ?? '{}') ?? {};
 
 /** All units of a service load this credential. Throws errno errors. */
-export function writeDatabaseCredential(guard: Writer, { field }: Engine, access: DatabaseAccess): void {
+export function writeDatabaseCredential(guard: MaskWriter, { field }: Engine, access: DatabaseAccess): void {
   writeMasks(guard);
   writePrivate(credentialFile(guard.paths, field), access, 0o600);
 }
@@ -60,7 +61,7 @@ export const readDatabaseCredentials = (dir: string): Accesses => byKind(({ fiel
 const formerMasksMax = 200;
 
 /** Tells the log reader which values to hide. Throws errno errors. */
-export function writeMasks(guard: Writer): void {
+export function writeMasks(guard: MaskWriter): void {
   const stored = storedValues(guard);
   if (stored.length === 0) return;
   const former = readMasks(guard.paths).filter((value) => !stored.includes(value));

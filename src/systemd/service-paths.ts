@@ -113,6 +113,9 @@ export function servicePaths(host: HostPaths, name: string): ServicePaths {
   };
 }
 
+/** The RuntimeDirectory of a database's unit. The service's user owns it. */
+export const databaseRuntimeOf = ({ run }: HostPaths, kind: string, name: string): string => `${run}-${kind}/${name}`;
+
 export const runUnit = ({ name }: ServicePaths, id: string, type = 'service'): string =>
   `claudecluster-run-${id}@${name}.${type}`;
 

@@ -106,6 +106,14 @@ it('the parts of both URLs reach every program, lead a rehearsal to its copy, an
   expect(new Set(log.match(/(?<=(?:job|web) has ).*/g))).toEqual(new Set(['127.0.0.1 *** ***']));
 });
 
+it('`database rotate` replaces both passwords, and the health check gets the new ones', async () => {
+  const [postgresUrl, redisUrl] = (await shell('printenv DATABASE_URL REDIS_URL')).split('\n');
+  const { json } = await client.run(['database', 'rotate', 'shop', '--yes', '--json']);
+  expect(json.at(-1)).toMatchObject({ service: 'shop', oldPasswords: 'refused' });
+  const answers = await shell(`exec 2>&1; psql ${postgresUrl} -c ''; redis-cli -u ${redisUrl} PING; ${cli} PING`);
+  expect(answers).toMatch(/password authentication failed.*WRONGPASS.*PONG/s);
+});
+
 it('a removal stops Redis and keeps its files', async () => {
   const pid = serverPid();
   expect(await confirm('services', 'remove', 'shop')).toContain(files());

@@ -305,6 +305,7 @@ class FakeHost {
       floor: ({ below }) => Object.assign(one, { floor: higherFloor(one.floor, below) }),
       seal: ({ move, to }) => Object.assign(one, { sealed: { move, to } }),
       unseal: ({ move }) => one.sealed?.move === move && Object.assign(one, { sealed: undefined }),
+      passwords: () => ({ holders: null }),
       lastResort: ({ on }) => Object.assign(one, { lastResort: on }),
       acceptEmptyData: () => {},
       startJob: ({ updateId, kind, secrets }) =>

@@ -227,6 +227,7 @@ export async function createFixture(): Promise<Fixture> {
           schedules: no,
           changeSchedule: no,
           changeMaintenance: no,
+          changePasswords: no,
           envNames: no,
           shownNotes: no,
           setShownNotes: no,

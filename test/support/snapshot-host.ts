@@ -33,7 +33,12 @@ export async function createSnapshotHost(keys: RepositoryKeys, runStep: RunStep)
   const dir = dirname(host.base);
   const keyFile = deps.keyFile ?? '';
   const hostKey = ensureHostKey(keyFile);
-  const database = { start: vi.fn(async () => {}), stop: vi.fn(async () => {}), access: () => undefined };
+  const database = {
+    start: vi.fn(async () => {}),
+    stop: vi.fn(async () => {}),
+    access: () => undefined,
+    changeAccess: async () => {},
+  };
   const redis = { ...database, start: vi.fn(async () => {}), stop: vi.fn(async () => {}) };
   const conductor: ConductorDeps = {
     ...deps,

@@ -6,7 +6,7 @@ import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostDatabases } from '../../services/service-host.ts';
 import { databaseProcesses, sliceOf } from '../../systemd/database-processes.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
-import { servicePaths } from '../../systemd/service-paths.ts';
+import { databaseRuntimeOf, servicePaths } from '../../systemd/service-paths.ts';
 
 /** Hosts with cgroup v1 lack it, and so do some containers. */
 export const hasMemoryController = (): boolean => existsSync('/sys/fs/cgroup/system.slice/memory.events');
@@ -16,7 +16,7 @@ export function createHostDatabases(engine: Engine, host: HostPaths, bootId: str
   const countsByGroup = hasMemoryController();
   return {
     port: (name) => summariseDatabase({ ...servicePaths(host, name), bootId })[`${engine.field}Port`],
-    marks: (name) => `${host.run}-${engine.kind}/${name}`,
+    marks: (name) => databaseRuntimeOf(host, engine.kind, name),
     processes: (name) => databaseProcesses(engine, name),
     memoryKills: () => countMemoryKills(countsByGroup ? `/sys/fs/cgroup/${slice}/memory.events` : undefined),
   };

@@ -46,6 +46,7 @@ import { hasOldPasta } from '../../services/network.ts';
 import { execCodeOfText } from '../../services/previous-texts.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import {
+  type HostRequest,
   type MeasuredHost,
   type ProbeResult,
   querySampleMs,
@@ -127,6 +128,17 @@ const knownPathsMax = 1_000;
 const hasPreviousPackage = (host: HostPaths): boolean =>
   (readHostPackage(host.package)?.contract ?? 0) <= previousRelease.contract;
 
+/** That package changes no passwords either. Throws ClusterError 'refused'. */
+function fitToPackage(host: HostPaths, request: HostRequest): HostRequest {
+  if (request.verb === 'add-passwords' && hasPreviousPackage(host)) {
+    const next = 'run `claudecluster setup`';
+    throw new ClusterError('refused', "this host's package is too old to change passwords", { next });
+  }
+  if (request.verb !== 'start-one-off' || !request.usesNoPassword || !hasPreviousPackage(host)) return request;
+  const { usesNoPassword: _unknown, ...known } = request;
+  return known;
+}
+
 /** The check's server runs as the service, so its answer is untrusted. */
 const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300), whyCode: whyCode.optional() }) });
 
@@ -184,7 +196,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost & Measured
       return inbox;
     },
     async request(name, request) {
-      await send(of(name), request);
+      await send(of(name), fitToPackage(host, request));
       if (request.verb === 'remove')
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },

@@ -247,6 +247,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     followRehearsal: async () => ({ step: null, output: [] }),
     finishBuild: () => Promise.reject(new Error('no build was admitted')),
     snapshots: () => Promise.reject(new Error('snapshots are off')),
+    changePasswords: async () => ({ nodeId: 'host1', holders: null }),
     changeDomains: async () => undefined,
     changeMaintenance: async ({ service, on, message = '', by }) => {
       const maintenance = on ? { message, by, since: '2026-01-01T00:00:00.000Z' } : null;

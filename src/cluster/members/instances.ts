@@ -11,6 +11,7 @@ import {
   crashCounting,
   type InstanceSummary,
   instanceStates,
+  passwordHolders,
   reportedSpansMax,
   webProcess,
 } from '../../ports/services.ts';
@@ -143,6 +144,7 @@ const summarySchema = z.object({
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   redisPort: z.int().min(1).max(65_535).optional().catch(undefined),
   redisUrlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
+  oldPasswordHolders: z.array(z.enum(passwordHolders)).max(passwordHolders.length).optional().catch(undefined),
   rounds: roundsSchema.optional().catch(undefined),
   errors: z
     .object({

@@ -2,9 +2,15 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { type Engine, engines, postgres, unitOf } from '../../services/databases.ts';
 import { summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
+import { oldPasswordsText } from '../passwords/text.ts';
 
-export const databaseUrlNotes = (definition: Definition, members: NodeInfo[]): string[] =>
-  engines.flatMap((engine) => notesOf(engine, definition, members));
+export const databaseUrlNotes = (definition: Definition, members: NodeInfo[]): string[] => [
+  ...engines.flatMap((engine) => notesOf(engine, definition, members)),
+  ...members.flatMap((node) => {
+    const holders = summaryOf(node, definition.name)?.oldPasswordHolders;
+    return holders === undefined ? [] : oldPasswordsText(definition.name, node.nodeId, holders);
+  }),
+];
 
 function notesOf(engine: Engine, definition: Definition, members: NodeInfo[]): string[] {
   const { urlVariable, awaitsKey } = engine;

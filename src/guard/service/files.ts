@@ -69,7 +69,7 @@ const optionalTexts = [
 type RunFile =
   | `${'process' | 'last-rollback' | 'last-job' | 'restarts' | 'beside' | 'last-beside' | 'share' | 'counts'}.json`
   | `${'database' | 'redis' | 'database-restart' | 'database-outdated' | 'crash-excuse' | 'killed' | 'missing-data'}.json`
-  | `${'unsealed' | 'overlay-data'}.json`
+  | `${'unsealed' | 'overlay-data' | 'old-passwords'}.json`
   | `${'replica' | 'mounts'}-${string}.json`;
 
 /** Default: that of `web`. */

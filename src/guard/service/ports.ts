@@ -7,8 +7,8 @@
  * - slots/: two processes of `web` side by side (slots.ts), and which of them gets the proxy's requests (traffic.ts)
  * - verdict/: a trial's guard (run.ts), its deadlines (watch.ts), its failed requests (counting.ts), and what the
  *   host saw at a failure (failure-facts.ts)
- * - data/: the data without which nothing starts (missing-data.ts), that in overlays (overlay-data.ts), and what root
- *   records about the databases
+ * - data/: the data without which nothing starts (missing-data.ts), that in overlays (overlay-data.ts), what root
+ *   records about the databases, and the change of their passwords (passwords.ts)
  * - releases/: their import (import.ts) and their damage (verify.ts)
  */
 
@@ -18,6 +18,7 @@ import type { MissingData } from '../../ports/conditions.ts';
 import type { ServiceSpec, Slot } from '../../ports/services.ts';
 import type { SnapshotTask } from '../../ports/snapshots.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
+import type { DatabaseRunners } from '../../services/database-access.ts';
 import type { HostFacts, JobStatus } from '../../services/messages.ts';
 import type { Counters, Upstream } from '../../services/service-host.ts';
 import type { DataPlace } from './data/data-survey.ts';
@@ -246,6 +247,8 @@ export interface ServiceUnit {
   builds?: BuildRunner;
   /** Default: snapshots are refused. */
   snapshots?: SnapshotRunner;
+  /** Default: their passwords cannot change. */
+  databases?: DatabaseRunners;
   /** Has the service's user store the counters of its PostgreSQL's queries. Throws ClusterError or errno errors. */
   takeBaseline?(): Promise<void>;
 }

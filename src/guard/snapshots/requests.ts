@@ -147,6 +147,7 @@ const usesData: HostRequest['verb'][] = [
   'start-job',
   'start-run',
   'start-one-off',
+  'add-passwords',
 ];
 
 /** Whether `requireNoRestore` must precede this request. */

@@ -89,7 +89,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
       stop: async () => void (await systemctl(['stop', taskUnit(paths, roundsId)])),
     },
     databases: byKind((engine) => {
-      const database = createSystemdDatabase(units, engine);
+      const database = createSystemdDatabase(host, units, engine);
       // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
       const stop = async (): Promise<void> => {
         await Promise.all([systemctl(['stop', `claudecluster-check*@${service}.service`]), database.stop()]);

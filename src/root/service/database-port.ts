@@ -10,7 +10,7 @@ import { recordDatabase } from '../../guard/service/data/database-record.ts';
 import { isDatabaseMissing } from '../../guard/service/data/missing-data.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots/slots.ts';
-import { databaseAddress, openAccess } from '../../services/database-access.ts';
+import { databaseAddress, openAccess, resumeAccess } from '../../services/database-access.ts';
 import type { Engine } from '../../services/databases.ts';
 import { missingDatabaseMark } from '../../services/known-data.ts';
 import { releasePort } from '../../services/port-claims.ts';
@@ -47,13 +47,15 @@ export async function prepareDatabaseStart(
   await admitMounts(guard);
   const owner = portOwner(engine, paths);
   try {
-    const access = await openAccess(engine, paths.base, {
+    const opened = await openAccess(engine, paths.base, {
       claim: () => assignPort(claims, owner, clock),
       release: (port) => releasePort(claims, port),
       hold: (port) => hold(guard, engine, port),
       log,
     });
-    if (isDeepStrictEqual(access, readDatabaseCredentials(paths.secrets)[engine.kind])) return;
+    const before = readDatabaseCredentials(paths.secrets)[engine.kind];
+    const access = resumeAccess(opened, before);
+    if (isDeepStrictEqual(access, before)) return;
     writeDatabaseCredential(guard, engine, access);
     recordDatabase(guard, engine, { port: access.port, outdated: runningProcesses(guard) });
   } catch (thrown) {

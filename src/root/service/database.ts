@@ -3,11 +3,13 @@
 import { createDisk } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { type DatabaseRunner, storedPassword, storePassword } from '../../services/database-access.ts';
+import { type DatabaseRunner, passwordsOf, storedPassword, storePassword } from '../../services/database-access.ts';
 import { type Engine, unitOf, usedEngines } from '../../services/databases.ts';
 import { claimedPort } from '../../services/port-claims.ts';
-import { readDatabaseCredentials } from '../../systemd/credentials.ts';
-import { portClaimsBeside, type ServicePaths } from '../../systemd/service-paths.ts';
+import { readDatabaseCredentials, writeDatabaseCredential } from '../../systemd/credentials.ts';
+import { sendPasswords } from '../../systemd/database-control.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
+import { databaseRuntimeOf, hostKeyFile, portClaimsBeside, type ServicePaths } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 import { assignGivenPort } from './assigned-ports.ts';
 
@@ -20,7 +22,11 @@ export const databaseUnit = (engine: Engine, { name }: ServicePaths): string => 
 
 export const portOwner = ({ field }: Engine, { name }: ServicePaths): string => `${name}:${field}`;
 
-export function createSystemdDatabase({ paths, systemctl }: DatabaseHost, engine: Engine): DatabaseRunner {
+export function createSystemdDatabase(
+  host: HostPaths,
+  { paths, systemctl }: DatabaseHost,
+  engine: Engine,
+): DatabaseRunner {
   const unit = databaseUnit(engine, paths);
   const control = (verb: string) => async (): Promise<void> => {
     await systemctl([verb, unit]).catch((cause: unknown) => {
@@ -29,10 +35,27 @@ export function createSystemdDatabase({ paths, systemctl }: DatabaseHost, engine
     });
   };
   const [claims, owner] = [portClaimsBeside(paths), portOwner(engine, paths)];
+  const explainSilence = async (cause: unknown): Promise<void> => {
+    if (cause instanceof ClusterError) throw cause;
+    const { ActiveState: state } = await showUnit(systemctl, unit, ['ActiveState']);
+    // Its next start reads the credential.
+    if (state === 'inactive' || state === 'failed') return;
+    // A database that the package of 0.9.0 has started lacks the socket.
+    const next =
+      state === 'active' ? `run \`systemctl restart ${unit}\` on its host once` : `see journalctl -u ${unit}`;
+    const message = `the running ${engine.noun} of ${paths.name} cannot change its passwords`;
+    throw new ClusterError('refused', message, { seen: `its unit is ${state}, and does not answer`, next }, cause);
+  };
   return {
     start: control('start'),
     stop: control('stop'),
     access: () => readDatabaseCredentials(paths.secrets)[engine.kind],
+    async changeAccess(access) {
+      const { name: service, base } = paths;
+      storePassword(engine, base, access.password);
+      writeDatabaseCredential({ paths, service, base, keyFile: hostKeyFile(host) }, engine, access);
+      await sendPasswords(databaseRuntimeOf(host, engine.kind, service), passwordsOf(access)).catch(explainSilence);
+    },
     storedAccess() {
       const [port, password] = [claimedPort(claims, owner), storedPassword(engine, paths.base)];
       return port === null || password === undefined ? undefined : { port, password };

@@ -28,6 +28,7 @@ import { logTailLines } from '../../guard/service/verdict/stack-traces.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import { type ServiceSpec, type Slot, webProcess } from '../../ports/services.ts';
 import { linkData } from '../../services/data.ts';
+import { byKind } from '../../services/databases.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { promisedVariables } from '../../services/environment.ts';
 import { hasAssignedPort, hasLostNetwork } from '../../services/network.ts';
@@ -63,7 +64,7 @@ import { readSmall } from '../as-owner.ts';
 import { cachedUntilChanged } from '../cached-read.ts';
 import { writeDropIn } from '../unit-conf.ts';
 import { assignPort, yieldToFixedPort } from './assigned-ports.ts';
-import { requestDatabase } from './database.ts';
+import { createSystemdDatabase, requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
 import { orderOverlays } from './overlays.ts';
@@ -162,6 +163,7 @@ export function createSystemdGuard(
       },
       withhold: (port) => quietly(() => withholdPort(host, events, port, disk)),
       proxy: createServiceProxy(installedProxy(host), service),
+      databases: byKind((engine) => createSystemdDatabase(host, { paths, systemctl: run }, engine)),
       jobs: {
         start: (job) => startJobUnit(guard, job),
         stop: (id) => stopJobUnit(guard, id),

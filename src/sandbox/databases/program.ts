@@ -29,6 +29,16 @@ export interface DatabaseServer<Where = Endpoint> {
   stop(): Promise<void>;
 }
 
+/** The application's user in a running server. The promises reject with ClusterError or errno errors. */
+export interface Logins {
+  /** From its return on, exactly these passwords log in. */
+  accept(passwords: string[]): Promise<void>;
+  /** Identifies the sessions that have logged in with a password. */
+  sessions(): Promise<string[]>;
+  /** Ends those of them that still exist. */
+  end(sessions: string[]): Promise<void>;
+}
+
 interface Invocation {
   input: string;
   /** Programs that become this one. */

@@ -11,6 +11,7 @@ import { engines } from '../../services/databases.ts';
 import { missingDatabaseMark } from '../../services/known-data.ts';
 import { collationMarkIn } from '../../services/postgres.ts';
 import { readDatabaseCredentials } from '../../systemd/credentials.ts';
+import { servePasswords } from '../../systemd/database-control.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
 import { startRelay } from '../databases/relay.ts';
@@ -38,7 +39,9 @@ async function run(): Promise<void> {
   const collationMark = RUNTIME_DIRECTORY && collationMarkIn(RUNTIME_DIRECTORY);
   const starting = startDatabase(engine, STATE_DIRECTORY, { access, signal, onLines, collationMark });
   const relay = LISTEN_FDS && startRelay({ fd: 3 }, async () => (await starting).endpoint());
-  const [server] = await Promise.all([starting, relay]);
+  const control =
+    RUNTIME_DIRECTORY && servePasswords(RUNTIME_DIRECTORY, async (passwords) => (await starting).accept(passwords));
+  const [server] = await Promise.all([starting, relay, control]);
   // It gives up waiting for a busy systemd, which gets the message anyway.
   await promisify(execFile)('systemd-notify', ['--ready']).catch((thrown: unknown) => onLines([String(thrown)]));
   await Promise.race([server.exited, isStopped]);

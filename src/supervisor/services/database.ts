@@ -5,10 +5,15 @@ import { createQueue } from '../../base/queue.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { DatabaseServer } from '../../sandbox/databases/program.ts';
 import { startRelay } from '../../sandbox/databases/relay.ts';
-import { startDatabase } from '../../sandbox/databases/start.ts';
-import { type DatabaseAccess, type DatabaseRunner, openAccess } from '../../services/database-access.ts';
+import { type RunningDatabase, startDatabase } from '../../sandbox/databases/start.ts';
+import {
+  type DatabaseAccess,
+  type DatabaseRunner,
+  openAccess,
+  passwordsOf,
+  storePassword,
+} from '../../services/database-access.ts';
 import { type Engine, hasFiles } from '../../services/databases.ts';
 import { releasePort } from '../../services/port-claims.ts';
 import { collationMarkIn } from '../../services/postgres.ts';
@@ -34,7 +39,7 @@ const restartMs = 2_000;
 export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): DatabaseRunner {
   const { nodeBase, service, paths, clock, logger, env } = deps;
   const changes = createQueue();
-  let server: DatabaseServer | null = null;
+  let server: RunningDatabase | null = null;
   let wanted = new AbortController();
   let access: DatabaseAccess | undefined;
   let freePort = (): void => {};
@@ -89,6 +94,14 @@ export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): Da
   return {
     start: () => start(wanted.signal),
     access: () => access,
+    changeAccess: (changed) =>
+      changes
+        .run(async () => {
+          storePassword(engine, paths.base, changed.password);
+          access &&= changed;
+          await server?.accept(passwordsOf(changed));
+        })
+        .catch(fail),
     stop() {
       wanted.abort();
       wanted = new AbortController();

@@ -182,6 +182,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     runs,
     builds,
     snapshots,
+    databases,
     takeBaseline: () => takeBaseline(paths.state, AbortSignal.timeout(baselineLimitMs)),
     proxy: createServiceProxy(proxy.host, service),
     restart: async () => runner.restart(),

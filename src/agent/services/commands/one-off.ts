@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { TaskStatus } from '../../../ports/snapshots.ts';
-import { importCommand, reindexCommand } from '../../../services/database-import.ts';
+import { isDatabaseCommand } from '../../../services/database-import.ts';
 import type { InstanceReport } from '../../../services/messages.ts';
 import {
   type Command,
@@ -44,8 +44,10 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     if (onCopy !== undefined) return runOnCopy(deps, { service, id: onCopy }, command, io);
     await waitForOldProcess(deps, service, io.signal);
     const id = clock.randomId(8);
-    const outside = request.outside || [importCommand, reindexCommand].includes(request.argv[0] ?? '');
-    await host.request(service, { verb: 'start-one-off', id, ...(outside && { outside }) }).catch((thrown: unknown) => {
+    const usesNoPassword = isDatabaseCommand(request.argv[0] ?? '');
+    const outside = request.outside || usesNoPassword;
+    const flags = { ...(outside && { outside }), ...(usesNoPassword && { usesNoPassword }) };
+    await host.request(service, { verb: 'start-one-off', id, ...flags }).catch((thrown: unknown) => {
       const { code, message, detail } = asClusterError(thrown);
       throw new ClusterError(code, `cannot run a command on ${nodeId}: ${message}`, { ...detail, nodeId }, thrown);
     });

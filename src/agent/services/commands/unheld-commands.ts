@@ -2,7 +2,9 @@
 
 import { ClusterError } from '../../../errors.ts';
 import { refuseStaleEpoch } from '../../../guard/epoch.ts';
+import { findHolders } from '../../../guard/service/data/passwords.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
+import { filesOf } from '../health/monitor.ts';
 import { filterPublished } from '../releases/published-files.ts';
 import type { HeldRequests } from '../traffic/held-requests.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
@@ -40,6 +42,7 @@ export function createUnheldCommands(
   | 'member'
   | 'stepDown'
   | 'floor'
+  | 'passwords'
   | 'seal'
   | 'unseal'
   | keyof SecretCommands
@@ -138,6 +141,14 @@ export function createUnheldCommands(
       await admit(epoch);
       await announced(service, host.request(service, { verb: 'floor', below }));
       return null;
+    },
+    async passwords(service, { epoch, step }) {
+      await admit(epoch);
+      const files = filesOf(deps, service);
+      if (step === 'add') await announced(service, host.request(service, { verb: 'add-passwords' }));
+      else if (findHolders(files)?.length === 0)
+        await announced(service, host.request(service, { verb: 'withdraw-passwords' }));
+      return { holders: findHolders(files) };
     },
     async seal(service, { epoch, move, to }) {
       await admit(epoch);

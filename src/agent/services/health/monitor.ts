@@ -23,6 +23,7 @@ import { createFindings, type Findings, type FindingsDeps } from '../findings/fi
 import { LogWatch } from '../findings/log-watch.ts';
 import { findImagePorts, findOpenPorts, findOtherPorts } from '../findings/open-ports.ts';
 import { createOverlayWatch } from '../findings/overlay-watch.ts';
+import { createPasswordWatch } from '../findings/password-watch.ts';
 import { type SurroundingsDeps, TrialSurroundings } from '../findings/trial-surroundings.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
@@ -189,6 +190,7 @@ function createParts(deps: MonitorDeps, name: string, monitor: PartCallbacks) {
     baseline: createBaselineKeeper(deps, name, filesOf(deps, name)),
     watchData: createDataWatch(deps, name, filesOf(deps, name)),
     watchOverlays: createOverlayWatch(deps, name, filesOf(deps, name)),
+    watchPasswords: createPasswordWatch(deps, name, filesOf(deps, name)),
     watchFaults: createFaultWatch(deps, name, filesOf(deps, name)),
     log: new LogWatch(deps, name),
     surroundings: new TrialSurroundings(deps, name),
@@ -364,6 +366,7 @@ function updateSummary(
     ...summariseRounds(deps.host.baseOf(name)),
     ...instance.watchData(all, faults.dataFault),
     ...instance.watchOverlays(all),
+    ...instance.watchPasswords(),
     ...faults,
     ...instance.log.observe(all),
     ...replicas.assigned(),

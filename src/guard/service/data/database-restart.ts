@@ -79,6 +79,7 @@ const startingVerbs: QueueRequest['verb'][] = [
   'start-one-off',
   'start-snapshot-task',
   'query-baseline',
+  'add-passwords',
 ];
 
 /** Delays a request that starts work until the database is back. Throws ClusterError 'unavailable' after a minute. */

@@ -79,6 +79,8 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   'query-baseline': ['release'],
   'check-data': [],
   'check-overlays': [],
+  'add-passwords': [],
+  'withdraw-passwords': [],
   remove: [],
   'start-beside': [...fenced, 'release', 'bootsMax'],
   'stop-beside': fenced,
@@ -128,7 +130,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   remove: ['keepData'],
   'check-data': ['acceptEmpty'],
   'check-overlays': ['healthy'],
-  'start-one-off': ['outside'],
+  'start-one-off': ['outside', 'usesNoPassword'],
   'start-build': ['memoryBytes'],
 };
 
@@ -162,6 +164,7 @@ const fields = {
   judge: (value: unknown) => value === true,
   network: (value: unknown) => value === true,
   outside: (value: unknown) => value === true,
+  usesNoPassword: (value: unknown) => value === true,
   acceptEmpty: (value: unknown) => value === true,
   leavesOverlays: (value: unknown) => value === true,
   healthy: shaped({ release: isBuildHash, secrets: isRevision, onlyWeb: oneOf(true, false), wallMs: isCount }),

@@ -26,6 +26,7 @@ import {
   settleOverlays,
   surveyOverlays,
 } from '../data/overlay-data.ts';
+import { addPasswords, withdrawOldPasswords } from '../data/passwords.ts';
 import { outdateBaseline, renewBaseline } from '../data/query-baseline.ts';
 import { readProcess } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
@@ -62,6 +63,8 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   'query-baseline': 'count the queries of',
   'check-data': 'check the data of',
   'check-overlays': 'check the overlays of',
+  'add-passwords': 'change the passwords of',
+  'withdraw-passwords': 'change the passwords of',
   share: 'share the clients of',
   'start-beside': 'start a process of',
   'stop-beside': 'stop a process of',
@@ -100,6 +103,8 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'start-job' && deps.unit.snapshots) await endRehearsals(deps);
     if (request.verb === 'check-data') return await resumeWithData(deps, request.acceptEmpty === true);
     if (request.verb === 'check-overlays') return await checkOverlays(deps, request.healthy);
+    if (request.verb === 'add-passwords') return await addPasswords(deps);
+    if (request.verb === 'withdraw-passwords') return await withdrawOldPasswords(deps);
     if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {

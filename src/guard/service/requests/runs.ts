@@ -1,7 +1,7 @@
 /**
  * Runs schedules and one-off commands in the committed release, many at once (design/instances.md). As with a job, a
- * mark precedes the start and later receives the result. Only `readRunStatus` and `unfinishedRuns` may be called
- * outside the service's request queue.
+ * mark precedes the start and later receives the result. Only `readRunStatus`, `unfinishedRuns` and
+ * `runsWithPasswords` may be called outside the service's request queue.
  */
 
 import { existsSync } from 'node:fs';
@@ -65,6 +65,12 @@ export function unfinishedRuns(files: InstanceFiles, only?: Kind): { release: st
       bootId === files.bootId && isBuildHash(release) && isRevision(secrets) ? { release, secrets } : [],
     );
 }
+
+/** The ids of the runs that may still log in to a database with a password. Throws errno errors. */
+export const runsWithPasswords = (files: InstanceFiles): string[] =>
+  marks
+    .unfinished(files)
+    .flatMap(({ id, fields }) => (fields.bootId === files.bootId && !fields.usesNoPassword ? id : []));
 
 /** Returns null for a run that has a mark and no result. Never throws. */
 export function readRunStatus(files: InstanceFiles, id: string): RunStatus | null {
@@ -132,7 +138,10 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
     return markNotStarted(deps, id, asClusterError(thrown).message);
   }
   const mark = { release, secrets, bootId: deps.bootId, startedAtMs: Math.round(deps.clock.nowMs()) };
-  marks.write(deps, verb === 'start-run' ? 'scheduled' : 'oneOff', id, mark);
+  marks.write(deps, verb === 'start-run' ? 'scheduled' : 'oneOff', id, {
+    ...mark,
+    ...('usesNoPassword' in request && { usesNoPassword: true }),
+  });
   await runner.start(plan);
 }
 
