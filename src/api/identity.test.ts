@@ -259,6 +259,7 @@ describe('authorise', () => {
         'ChangeDomains',
         'ChangeSchedule',
         'ChangeMaintenance',
+        'ChangePasswords',
         'ManageSnapshots',
         'ApproveDeployment',
         'AskMembers',

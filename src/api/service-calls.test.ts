@@ -521,6 +521,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     floor: [{ epoch: 3, below: '3.5' }, null],
     seal: [{ epoch: 3, move: 'a'.repeat(16), to: 'n2' }, null],
     unseal: [{ epoch: 3, move: 'a'.repeat(16) }, null],
+    passwords: [{ epoch: 3, step: 'add' }, { holders: ['processes'] }],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];

@@ -3,6 +3,7 @@ import type { AdmitRequest } from '../deploy/builds/api.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
+import { passwordRequestSchema } from '../deploy/passwords/api.ts';
 import { rehearsalRefSchema } from '../deploy/rehearsal/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import {
@@ -336,6 +337,17 @@ export const serviceMethods = {
       return services.changeMaintenance({ ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readMaintenance,
+  },
+  ChangePasswords: {
+    port: 'services.changePasswords',
+    roles: operators,
+    audit: describe.passwordChange,
+    timeoutMs: snapshotCallMs,
+    delivery: 'once',
+    ifLost: ({ service }) => `run \`claudecluster database rotate ${service}\` again`,
+    send: asJson,
+    serve: ({ json }, { services }) => services.changePasswords(parseRequest(json, passwordRequestSchema, 'request')),
+    reply: documents.readPasswordState,
   },
   ManageSnapshots: {
     port: 'services.snapshots',

@@ -115,6 +115,7 @@ const table: Row[] = [
   ['GetShownNotes', { service: 'blog' }, ''],
   ['SetShownNotes', json({ service: 'shop', digests: [] }), 'ci'],
   ['SetShownNotes', json({ service: 'blog', digests: [] }), ''],
+  ['ChangePasswords', json({ service: 'shop', step: 'add', by: '' }), ''],
   ['ManageSnapshots', json({ action: 'list', service: 'shop', by: '' }), ''],
   ['ManageSnapshots', json({ action: 'save', service: 'shop', by: '', id: buildId }), ''],
   ['AskMembers', { service: 'shop' }, 'ci'],

@@ -11,7 +11,7 @@ import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { MemberAddress } from '../ports/quorum.ts';
-import { jobKinds, type SealedSecrets } from '../ports/services.ts';
+import { jobKinds, passwordHolders, type SealedSecrets } from '../ports/services.ts';
 import { smokeScopes } from '../ports/smoke.ts';
 import type { SnapshotTask } from '../ports/snapshots.ts';
 import { isFloor } from '../release/floor.ts';
@@ -504,6 +504,12 @@ export const instanceCommands = {
   },
   /** Removes the seal of this move, if the host has it. That move never seals the host again. It starts nothing. */
   unseal: { request: z.object({ epoch: count, move: runIdSchema }), result: z.null(), timeoutMs: 120_000 },
+  /** See deploy/passwords/api.ts. From protocol 9 on. Each repetition of 'add' creates further passwords. */
+  passwords: {
+    request: z.object({ epoch: count, step: z.enum(['add', 'withdraw']) }),
+    result: z.object({ holders: z.array(z.enum(passwordHolders)).max(passwordHolders.length).nullable() }),
+    timeoutMs: 120_000,
+  },
   /** Deletes the releases, secrets and `data` directories of an absent instance. Its other files stay. */
   remove: {
     request: z.object({ epoch: count, keepData: z.boolean().exactOptional() }),

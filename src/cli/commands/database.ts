@@ -23,6 +23,7 @@ import { connectDatabase } from '../database/connect.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';
 import { commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import { registerRotate } from './database-rotate.ts';
 import { chooseHost } from './run.ts';
 
 interface ImportOptions extends SnapshotOptions {
@@ -79,6 +80,7 @@ export const register: Register = (program) => {
       onService((ctx: Context, service, options: SnapshotOptions) => inScope(ctx, service, options, reindex)),
       '\nExit codes: 0 done · 1 unexpected error or interrupted · 2 usage · 3 refused · 4 failed',
     );
+  registerRotate(database);
 };
 
 async function* inputOf(open: () => AsyncIterable<Uint8Array> | Uint8Array[]): AsyncGenerator<OneOffInput> {
