@@ -2,7 +2,7 @@
  * While a service has no snapshots, its hosts copy its PostgreSQL and SQLite databases before each job, and keep these
  * *local copies* on their own disks (design/snapshots.md). From protocol 9 and contract 8 on.
  */
-import type { SnapshotInfo } from './snapshots.ts';
+import type { HostMajors, SnapshotInfo } from './snapshots.ts';
 
 export interface LocalCopy {
   /** It has `local`. `bytes` is the size of its dumps. */
@@ -12,10 +12,11 @@ export interface LocalCopy {
   sqliteFiles: number;
   /** The size of the running PostgreSQL. Absent without one. */
   postgresBytes?: number;
+  postgresMajor?: number;
 }
 
 /** What a host tells about the local copies of one service. */
-export interface LocalCopyFacts {
+export interface LocalCopyFacts extends HostMajors {
   /** Newest first. */
   kept: LocalCopy[];
   /** The free space above the reserve, on the disk of the copies. */

@@ -155,7 +155,7 @@ export type SnapshotOrder = {
       final?: { release: string };
     }
   | ({ does: 'list' } & ListFilter)
-  | { does: 'describe'; snapshot: string; sources?: MomentSources }
+  | { does: 'describe'; snapshot: string; sources?: MomentSources; postgresMajor?: number }
   /** From contract 8 on. Both are the ids of a snapshot or a round. */
   | { does: 'compare-secrets'; snapshot: string; later: string }
   /** Makes a copy, serves one command on it at `ServiceHost.runSocket`, and deletes it. `outside` is that of `Command`. */
@@ -166,7 +166,7 @@ export type SnapshotOrder = {
    * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
    * the release. `secrets` also writes a missing environment file, and seals secrets and certificates for this host.
    * That file lacks the variables in `without`, and `skipFailed` is that of the step 'unpack'.
-   * From contract 8 on, `isRename` also loads the Redis of `of`.
+   * From contract 8 on, `isRename` also loads the Redis of `of`, and `postgresMajor` is the version that the user wants.
    */
   | {
       does: 'fetch';
@@ -178,6 +178,7 @@ export type SnapshotOrder = {
       without?: string[];
       skipFailed?: boolean;
       isRename?: boolean;
+      postgresMajor?: number;
     }
 );
 
@@ -205,7 +206,7 @@ export type LocalCopyOrder =
   /** Makes a copy, and deletes the expired ones. Those with an id in `keep` do not expire. */
   | { does: 'save-local'; cluster: string; nodeId: string; keep: string[] }
   /** Like 'fetch', but the directory aside has only the databases. Its swaps keep the service's other files. */
-  | { does: 'fetch-local'; snapshot: string; skipFailed?: boolean };
+  | { does: 'fetch-local'; snapshot: string; skipFailed?: boolean; postgresMajor?: number };
 
 export interface LocalCopyResults {
   /** `snapshot` is null if the service has no database on this host. */
@@ -262,8 +263,8 @@ export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResult
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };
   /** Of all hosts and clusters, newest first, at most 1,000. */
   list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity; moments?: MomentListing };
-  /** `spareBytes` is this host's free space above its reserve. For a replay, it adds the needed version of PostgreSQL, or else those that it has. */
-  describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number; postgresMajors?: number[] };
+  /** `spareBytes` is this host's free space above its reserve. */
+  describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number } & HostMajors;
   /** The later one's contents, and the names whose values differ. */
   'compare-secrets': { contents: SnapshotContents; secrets: string[]; variables: string[] };
   'run-at': object;
@@ -293,3 +294,18 @@ export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']>
   | { state: 'succeeded'; result: TaskResults[Does] }
   /** A failed 'send' or 'receive' says whether it has only lost its other side, except on a host of 0.9.0. */
   | { state: 'failed' | 'unknown'; why: string; next: string; hasLostPeer?: boolean };
+
+/** The major versions of PostgreSQL on a host. One of 0.9.0 names none. */
+export interface HostMajors {
+  /** Those that are installed. */
+  postgresMajors?: number[];
+  /** That of the service's database, if it has one. */
+  currentMajor?: number;
+}
+
+/** The major versions that take precedence over that of a dump. */
+export interface WantedMajors {
+  /** The user has named it, so no other will do. */
+  asked?: number | undefined;
+  current?: number | undefined;
+}

@@ -210,7 +210,14 @@ it('a database of version 15 never starts empty, and the guide takes it to 17', 
   await show(15);
   expect(await sql('SHOW server_version')).toMatch(/^15\./);
   await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
-  expect(await sh(guide('The next major version'))).toMatch(/ 17\.\d+ \(Debian/);
+  await sh('claudecluster snapshots save shop');
+  expect(await sh('claudecluster snapshots restore shop')).not.toContain('PostgreSQL changes');
+  expect(await sql('SHOW server_version')).toMatch(/^15\./);
+  const upgraded = await sh(guide('The next major version'));
+  expect(upgraded).toMatch(/PostgreSQL changes from version 15 to 17, as you have asked.* 17\.\d+ \(Debian/s);
+  await sh('claudecluster snapshots restore shop --undo');
+  expect(await sql('SHOW server_version')).toMatch(/^15\./);
+  await sh(guide('The next major version'));
   await serves('old');
   await sql('REINDEX TABLE notes; DROP EXTENSION unaccent');
 });

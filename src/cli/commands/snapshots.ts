@@ -88,6 +88,7 @@ export const register: Register = (program) => {
     )
     .option('--rename', 'with --copy-of a stopped service: replace it, also its Redis and workers (default: a copy)')
     .option('--no-start', 'leave it stopped, so that `run` can change the data before `start` (default: start it)')
+    .option('--postgres <major>', 'load the data into this major version (default: change it only if it must)')
     .option('--skip-failed', 'leave out the objects that PostgreSQL cannot restore, and name them (default: fail)')
     .option('--from <file>', fromHelp)
     .option('--node, --host <node>', 'the host that gets the data (default: the only one, or ask)')

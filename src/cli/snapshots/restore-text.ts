@@ -14,6 +14,20 @@ import { bothZonesText, partTexts, utcText } from './moment-text.ts';
 export const isRunning = ({ phase }: RestoreView): boolean =>
   ['fetching', 'stopping', 'swapping', 'starting'].includes(phase);
 
+/** Returns undefined unless the data or the service gets another major version of PostgreSQL. */
+export function versionText({ service, nodeId, postgres }: RestorePlan): string | undefined {
+  if (postgres === undefined) return undefined;
+  const { major, saved, current = saved, why } = postgres;
+  if (major === saved && major === current) return undefined;
+  if (major === current) return `${service} keeps PostgreSQL ${major}, which loads this data of version ${saved}`;
+  const reasons: Partial<Record<typeof why, string>> = {
+    asked: 'as you have asked',
+    saved: current < saved ? `because the data is of version ${saved}` : `because ${nodeId} lacks version ${current}`,
+    newest: `because ${nodeId} lacks version ${saved}`,
+  };
+  return `PostgreSQL changes from version ${current} to ${major}, ${reasons[why] ?? why}`;
+}
+
 /** @param login where ssh installs the missing packages */
 export function restorePlanLines(plan: RestorePlan, now: string, login: string | undefined): Line[] {
   const { service, snapshot, nodeId, isNew, release, refusals, copyOf, moment } = plan;
@@ -45,6 +59,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     installs: login && `${plan.missingPackages.join(', ')}, through ssh to ${login}`,
     space: `${formatBytes(plan.neededBytes)} needed, ${formatBytes(plan.spareBytes)} available`,
   };
+  const version = versionText(plan);
   const stops = `${service} stops with its jobs and \`run\` commands`;
   const effects = [
     snapshot.local
@@ -60,6 +75,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     ),
     ...coverageLines(plan.coverage, `The ${noun}`),
     ...(plan.loss ? [[span('Warning: ', 'warn'), span(plan.loss)]] : []),
+    ...(version ? [line(`${version}.`, 'warn')] : []),
     ...(isNew ? [] : effects.map((text) => line(text))),
     ...plan.notes.map(noteLine),
   ];

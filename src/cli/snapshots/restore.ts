@@ -28,7 +28,7 @@ import { utcText } from './moment-text.ts';
 import { findLogin, installPackages } from './packages.ts';
 import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';
 import { readRestoreFile } from './restore-file.ts';
-import { isRunning, nextSteps, outcomeLines, restorePlanLines } from './restore-text.ts';
+import { isRunning, nextSteps, outcomeLines, restorePlanLines, versionText } from './restore-text.ts';
 import { awaitTasks, reportTasks } from './tasks.ts';
 
 interface RestoreOptions extends SnapshotOptions {
@@ -37,6 +37,7 @@ interface RestoreOptions extends SnapshotOptions {
   copyOf?: string;
   rename?: true;
   skipFailed?: true;
+  postgres?: string;
   /** false with --no-start. */
   start?: boolean;
   dryRun?: boolean;
@@ -58,14 +59,20 @@ function checkId(id: string): string {
   });
 }
 
+function parseMajor(text: string): number {
+  if (/^[1-9]\d$/.test(text)) return Number(text);
+  throw new ClusterError('usage', 'invalid value of --postgres', { seen: text, wanted: 'a major version, such as 17' });
+}
+
 export async function restore(ctx: Context, service: string, id: string | undefined, options: RestoreOptions) {
-  const { undo, from, host, dryRun, yes, copyOf, rename, skipFailed, at } = options;
+  const { undo, from, host, dryRun, yes, copyOf, rename, skipFailed, at, postgres } = options;
   const when = at === undefined ? undefined : parseWhen(at, ctx.clock.wallIso());
   if (rename && when)
     throw new ClusterError('usage', '--rename takes the last state of a service, so it takes no --at');
   if (rename && copyOf === undefined) throw new ClusterError('usage', '--rename needs --copy-of with the old name');
-  if (undo && (from ?? host ?? copyOf ?? skipFailed ?? at) !== undefined)
-    throw new ClusterError('usage', '--undo takes no --at, --from, --host, --copy-of or --skip-failed');
+  if (undo && (from ?? host ?? copyOf ?? skipFailed ?? at ?? postgres) !== undefined)
+    throw new ClusterError('usage', '--undo takes no --at, --from, --host, --copy-of, --postgres or --skip-failed');
+  const postgresMajor = postgres === undefined ? undefined : parseMajor(postgres);
   if (copyOf !== undefined) checkServiceName(copyOf);
   const named = id !== undefined && !undo && { snapshot: checkId(id) };
   if (!dryRun && !yes && !mayAsk({ ctx, options }))
@@ -83,6 +90,7 @@ export async function restore(ctx: Context, service: string, id: string | undefi
       ...(copyOf && { copyOf }),
       ...(rename && { isRename: true }),
       ...(skipFailed && { skipFailed }),
+      ...(postgresMajor && { postgresMajor }),
     };
     if (copyOf && copyOf !== service && !named && !when && from === undefined) {
       const code = await saveFirst(scope, copyOf, choice, dryRun);
@@ -123,6 +131,7 @@ export async function repositoryOf(
 function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
   const planning = call(scope, 'planRestore', choice)
     .catch(explainOlderLeader('isRename', '--rename'))
+    .catch(explainOlderLeader('postgresMajor', '--postgres'))
     .catch(explainOlderLeader('"when"', '--at'));
   return showing(scope, 'reading the repository', planning).catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
@@ -148,7 +157,8 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
     if (choice.nodeId === undefined && hosts.length > 1)
       return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
     if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
-    const { copyOf, isRename: _renames, skipFailed: _skip, noStart: _stays, when: _when, ...repository } = choice;
+    const { copyOf, access, nodeId } = choice;
+    const repository = { ...(access && { access }), ...(nodeId && { nodeId }) };
     const { snapshots } = await call({ ...scope, service: copyOf ?? service }, 'list', repository);
     const newest = snapshots.filter(
       (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),
@@ -190,7 +200,8 @@ async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreC
     // The packages take space, and may bring a Python that the release does not fit, or another PostgreSQL.
     const second = await planOf(scope, pinned);
     const isOther = second.release?.buildHash !== first.release?.buildHash || second.loss !== first.loss;
-    if (second.refusals.length > 0 || isOther) code = await review(second);
+    if (second.refusals.length > 0 || isOther || versionText(second) !== versionText(first))
+      code = await review(second);
     pinned.snapshot = second.snapshot.id;
   }
   if (code !== null) return code;

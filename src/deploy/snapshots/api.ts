@@ -36,6 +36,8 @@ export interface RestoreChoice {
   isRename?: true;
   /** Leaves out the objects that PostgreSQL cannot restore. */
   skipFailed?: true;
+  /** From 0.10.0 on. The major version of PostgreSQL that loads the data. Default: see `chooseMajor`. */
+  postgresMajor?: number;
   /** Leaves the service stopped, until a user starts it. */
   noStart?: true;
 }
@@ -47,6 +49,8 @@ export interface RestorePlan {
   moment?: MomentTimes;
   /** Says which writes of the moment this host cannot replay. */
   loss?: string;
+  /** The major version of PostgreSQL that loads the data, that of the snapshot, and the one that the service has now. */
+  postgres?: { major: number; saved: number; current?: number; why: 'asked' | 'current' | 'saved' | 'newest' };
   nodeId: string;
   /** The cluster lacks the service, so it also gets secrets, domains and settings. */
   isNew: boolean;

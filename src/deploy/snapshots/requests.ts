@@ -35,6 +35,7 @@ const choice = {
   copyOf: serviceNameSchema.exactOptional(),
   isRename: flag,
   skipFailed: flag,
+  postgresMajor: z.int().min(1).max(99).exactOptional(),
   noStart: flag,
 };
 const moveChoice = { to: nodeId, acceptDowntime: flag, acceptLoss: flag };
@@ -110,6 +111,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
     'when' in value && value.when && whenText(value.when),
     'copyOf' in value && `as ${value.isRename ? 'the new name' : 'a copy'} of ${value.copyOf}`,
     'skipFailed' in value && 'without failed objects',
+    'postgresMajor' in value && `into PostgreSQL ${value.postgresMajor}`,
     'noStart' in value && 'without a start',
     'nodeId' in value && `on ${value.nodeId}`,
     'access' in value && `with ${value.access?.repository}`,

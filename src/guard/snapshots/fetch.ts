@@ -1,12 +1,10 @@
 /** The tasks of a restore that read the repository: 'describe' for its plan, and 'fetch'. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { isCount, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { SnapshotOrder, TaskResults } from '../../ports/snapshots.ts';
+import type { HostMajors, SnapshotOrder, TaskResults } from '../../ports/snapshots.ts';
 import { storedBytes } from '../../release/hard-links.ts';
 import { restoredDumps } from '../../services/databases.ts';
-import { debianPostgresRoot } from '../../services/postgres.ts';
+import { debianMajors, majorIn } from '../../services/postgres-major.ts';
 import { putAside, rehearseSwap, requireVolumesStay } from './aside.ts';
 import { download, replay, spaceFor } from './download.ts';
 import { importRelease, listOf } from './import-release.ts';
@@ -17,15 +15,22 @@ import { newestSecretFiles } from './newest-secrets.ts';
 import { read, repositoryOf } from './repository.ts';
 import { type Conductor, checked, notesOf, partOf, step, workDir } from './step.ts';
 
-/** Returns `wanted` if this host has that major version of PostgreSQL, and otherwise those that it has. Throws ClusterError. */
-export async function readPostgresMajors(run: Conductor, wanted: number): Promise<number[]> {
+/** Returns the host's major versions of PostgreSQL. If Debian's include `wanted`, it omits any others. Throws ClusterError. */
+export async function readPostgresMajors(run: Conductor, ...wanted: number[]): Promise<number[]> {
   // The usual case needs no sandbox, whose start would slow every plan.
-  if (existsSync(join(debianPostgresRoot, String(wanted), 'bin/postgres'))) return [wanted];
+  const ofDebian = debianMajors();
+  if (wanted.every((major) => ofDebian.includes(major))) return ofDebian;
   const { postgres } = checked('programs', (await step(run, 'programs', {}, {})).installed, isRecord);
   return checked('programs', postgres, Array.isArray)
     .map((one) => one?.major)
     .filter(isCount)
     .slice(0, 20);
+}
+
+async function describeMajors(run: Conductor, saved: number, asked = saved): Promise<HostMajors> {
+  const currentMajor = majorIn(run.state);
+  const postgresMajors = await readPostgresMajors(run, saved, asked, currentMajor ?? saved);
+  return { postgresMajors, ...(currentMajor && { currentMajor }) };
 }
 
 export async function describe(
@@ -37,9 +42,9 @@ export async function describe(
   const sqlite = sources?.sqlite && { sqlite: { ...sources.sqlite, id: snapshot } };
   const wanted = sources ? { snapshot, sources: { ...sources, ...sqlite } } : { snapshot };
   const found = await read(run, repositoryOf(run, task), wanted, ['release.list']);
-  const postgres = sources?.postgres;
-  const postgresMajors = postgres?.kind === 'replay' && (await readPostgresMajors(run, postgres.major));
-  return { contents: found.contents, ...(await spaceFor(run, found)), ...(postgresMajors && { postgresMajors }) };
+  const { postgres } = found.contents.dumps;
+  const majors = postgres && (await describeMajors(run, postgres.major, task.postgresMajor));
+  return { contents: found.contents, ...(await spaceFor(run, found)), ...majors };
 }
 
 export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch' }): Promise<TaskResults['fetch']> {
@@ -67,7 +72,8 @@ export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch
       damage.releaseDamage = message;
     });
   }
-  const order = { service: run.service, dumps, ...(task.skipFailed && { skipFailed: true }) };
+  const majors = { asked: task.postgresMajor, current: majorIn(run.state) };
+  const order = { service: run.service, dumps, majors, ...(task.skipFailed && { skipFailed: true }) };
   const notes = await replay(run, found, copy, 'dump', task.skipFailed);
   notes.push(...notesOf(run, await step(run, 'unpack', order, { copy })));
   const state = partOf(run, copy, 'state');

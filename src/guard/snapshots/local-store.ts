@@ -20,6 +20,7 @@ import { releasePath } from '../../release/store.ts';
 import { excludedBy } from '../../services/data.ts';
 import { engines, rootOf } from '../../services/databases.ts';
 import { hasDatabase, postgresRoot } from '../../services/postgres.ts';
+import { debianMajors, majorIn } from '../../services/postgres-major.ts';
 import { isDumps, isSnapshotInfo } from '../../services/snapshots/format.ts';
 import { listedCopiesMax, localCopiesIn } from '../../services/snapshots/local-copies.ts';
 import { findDatabases } from '../../services/snapshots/sqlite-files.ts';
@@ -66,7 +67,7 @@ export function readCopies(place: Pick<Place, 'store'>): StoredCopy[] {
 }
 
 export function summaryOfCopy({ snapshot, release, dumps }: StoredCopy): LocalCopy {
-  const postgres = dumps.postgres && { postgresBytes: dumps.postgres.bytes };
+  const postgres = dumps.postgres && { postgresBytes: dumps.postgres.bytes, postgresMajor: dumps.postgres.major };
   return { snapshot, release, sqliteFiles: dumps.sqlite.length, ...postgres };
 }
 
@@ -121,12 +122,22 @@ export function estimateCopy({ bytes }: Measured, [latest]: StoredCopy[]): numbe
 
 const nearestExisting = (path: string): string => (existsSync(path) ? path : nearestExisting(dirname(path)));
 
-/** Throws ClusterError 'disk'. */
-export async function describeLocalCopies(place: Place, withNext: boolean): Promise<LocalCopyFacts> {
+/**
+ * Throws ClusterError 'disk'.
+ * @param listMajors returns the installed versions of PostgreSQL
+ */
+export async function describeLocalCopies(
+  place: Place,
+  withNext: boolean,
+  listMajors = debianMajors,
+): Promise<LocalCopyFacts> {
   const copies = readCopies(place);
   const { freeBytes, reserveBytes } = await readDiskSpace(nearestExisting(place.store), place.reserveBytes);
   const measured = withNext ? await measureDatabases(place) : null;
+  const currentMajor = majorIn(place.state);
+  const hasPostgres = copies.some(({ dumps }) => dumps.postgres);
   return {
+    ...(hasPostgres && { postgresMajors: listMajors(), ...(currentMajor && { currentMajor }) }),
     kept: copies.slice(0, listedCopiesMax).map(summaryOfCopy),
     spareBytes: Math.max(0, freeBytes - reserveBytes),
     ...(measured?.mayHaveAny && { nextBytes: estimateCopy(measured, copies) }),

@@ -13,6 +13,7 @@ import { releasePath } from '../../release/store.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { postgres } from '../../services/databases.ts';
 import { hasDatabase, postgresRoot } from '../../services/postgres.ts';
+import { majorIn } from '../../services/postgres-major.ts';
 import { isDumps } from '../../services/snapshots/format.ts';
 import {
   bytesOfCopies,
@@ -166,7 +167,8 @@ async function fetchLocal(run: Conductor, task: Order<'fetch-local'>): Promise<L
   // The step uses its dumps up. The service's user has written them, so `cp` follows no link.
   const copy = workDir(run, 'copy');
   await runProgram('cp', '-RP', '--preserve=mode,timestamps', '--reflink=auto', '--', source, copy);
-  const order = { service, dumps, places, ...(task.skipFailed && { skipFailed: true }) };
+  const majors = { asked: task.postgresMajor, current: majorIn(run.state) };
+  const order = { service, dumps, places, majors, ...(task.skipFailed && { skipFailed: true }) };
   const notes = notesOf(run, await step(run, 'unpack', order, { copy }));
   const state = partOf(run, copy, 'state');
   run.signal.throwIfAborted();

@@ -10,6 +10,8 @@ import type { Endpoint } from './relay.ts';
 export interface ServerOptions {
   /** The caller relays that port to `endpoint`. Without it, PostgreSQL has only its Unix socket. */
   access?: DatabaseAccess | undefined;
+  /** The version of PostgreSQL that creates the database, if there is none. Default: the newest. */
+  major?: number;
   /** Settings of PostgreSQL for this start only. */
   settings?: Record<string, string>;
   /** Added to the environment of its processes. */

@@ -25,6 +25,8 @@ export function installedPrograms(): Programs[] {
     .sort((a, b) => b.major - a.major);
 }
 
+export const installedMajors = (): number[] => [...new Set(installedPrograms().map(({ major }) => major))];
+
 function askVersion(dir: string): Programs {
   const server = realpathSync(join(dir, 'postgres'));
   const version = orElse(() => execFileSync(server, ['--version'], { encoding: 'utf8' }), '');

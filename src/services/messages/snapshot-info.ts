@@ -23,10 +23,17 @@ const localCopy = z.object({
   release: hash,
   sqliteFiles: count,
   postgresBytes: count.exactOptional(),
+  postgresMajor: count.exactOptional(),
 });
+
+export const hostMajors = {
+  postgresMajors: z.array(count).max(20).exactOptional(),
+  currentMajor: count.exactOptional(),
+};
 
 export const localCopyFactsSchema: z.ZodType<LocalCopyFacts> = z.object({
   kept: z.array(localCopy).max(listedCopiesMax),
   spareBytes: count,
   nextBytes: count.exactOptional(),
+  ...hostMajors,
 });

@@ -15,7 +15,7 @@ import { checkSign } from './failure-facts.ts';
 import { amount, clipped, count, hash, partNameSchema, secretNameSchema, sentence, word } from './fields.ts';
 import { momentListingSchema } from './moments.ts';
 import { serviceRelease } from './reports.ts';
-import { snapshotInfoSchema as snapshot } from './snapshot-info.ts';
+import { hostMajors, snapshotInfoSchema as snapshot } from './snapshot-info.ts';
 
 export const sealedSecretSchema = z.custom<SealedSecret>(isSealedSecret, 'an encrypted value');
 
@@ -131,7 +131,7 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
     contents,
     neededBytes: count,
     spareBytes: count,
-    postgresMajors: z.array(count).max(20).exactOptional(),
+    ...hostMajors,
   }),
   'compare-secrets': z.object({
     contents,

@@ -75,7 +75,12 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     identify: absentOr(isFlag),
     moment: absentOr(isMomentQuery),
   },
-  describe: { ...ofAnyRepository, snapshot: isBuildHash, sources: absentOr(isMomentSources) },
+  describe: {
+    ...ofAnyRepository,
+    snapshot: isBuildHash,
+    sources: absentOr(isMomentSources),
+    postgresMajor: absentOr(isCount),
+  },
   'compare-secrets': { ...ofAnyRepository, snapshot: isBuildHash, later: isBuildHash },
   'run-at': { ...ofRepository, snapshot: isBuildHash, sources: isMomentSources, outside: absentOr(isFlag) },
   test: ofRepository,
@@ -89,6 +94,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     without: absentOr(listOf(1_000, isLine)),
     skipFailed: absentOr(isFlag),
     isRename: absentOr(isFlag),
+    postgresMajor: absentOr(isCount),
   },
   swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag), unstarted },
   discard: { aside: isRunId },
@@ -100,7 +106,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   'end-rounds': {},
   'set-aside': { move: isRunId },
   'save-local': { cluster: ofRepository.cluster, nodeId: isNodeId, keep: listOf(listedCopiesMax, isBuildHash) },
-  'fetch-local': { snapshot: isBuildHash, skipFailed: absentOr(isFlag) },
+  'fetch-local': { snapshot: isBuildHash, skipFailed: absentOr(isFlag), postgresMajor: absentOr(isCount) },
 };
 
 export const isSnapshotTask = (value: unknown): value is SnapshotTask =>

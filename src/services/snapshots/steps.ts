@@ -21,6 +21,7 @@ import type {
   TaskProgress,
   TaskResults,
   TestResult,
+  WantedMajors,
 } from '../../ports/snapshots.ts';
 import type { Accesses } from '../database-access.ts';
 import type { NetworkPlan } from '../network.ts';
@@ -147,6 +148,8 @@ export interface Steps {
       service: string;
       dumps: Dumps;
       skipFailed?: boolean;
+      /** Default: PostgreSQL keeps the version of its dump if it can. */
+      majors?: WantedMajors;
       /** Where each of `dumps.sqlite` goes. Default: to its own path. */
       places?: string[];
       /** A replay has put PostgreSQL there. */

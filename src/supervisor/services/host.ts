@@ -24,6 +24,7 @@ import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
 import { slots, webProcess } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
+import { installedMajors } from '../../sandbox/postgres/programs.ts';
 import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { dataRoot, listData } from '../../services/data.ts';
@@ -238,7 +239,11 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost & Me
     written: async (name, release) => findWrittenFiles(pathsOf(name).base, release),
     localCopies(name, withNext) {
       const store = join(supervisedLayout(base).replaced, name);
-      return describeLocalCopies({ ...pathsOf(name), store, reserveBytes: deps.reserveBytes }, withNext);
+      return describeLocalCopies(
+        { ...pathsOf(name), store, reserveBytes: deps.reserveBytes },
+        withNext,
+        installedMajors,
+      );
     },
     leftData: async (name, release, next) => findLeftData(pathsOf(name), release, next),
     job: async (service, updateId, kind) =>

@@ -43,7 +43,7 @@ type Request = RestoreChoice & { service: string };
 
 export type Described = TaskResults['describe'] &
   Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking' | 'known'> &
-  Pick<RestoreInput, 'sources' | 'isExact' | 'unreplayable' | 'roundsUntil' | 'laterSecrets'>;
+  Pick<RestoreInput, 'sources' | 'isExact' | 'unreplayable' | 'roundsUntil' | 'laterSecrets' | 'askedMajor'>;
 
 export interface Gathered {
   plan: RestorePlan;
@@ -87,6 +87,7 @@ export async function gatherPlan(
   const { node, access } = await findSource(deps, cluster, request);
   await onlineNode(deps, node.nodeId);
   if (request.isRename) throwFirst(refuseOutdated(participants(members, node.nodeId), '--rename'));
+  if (request.postgresMajor) throwFirst(refuseOutdated(participants(members, node.nodeId), '--postgres'));
   if (request.when) throwFirst(refuseOutdated([node], '--at'));
   const renamed = await findRenamed(deps, request);
   if (renamed) requireStopped(renamed, members);
@@ -96,6 +97,7 @@ export async function gatherPlan(
     known.copyOf === copyOf &&
     known.node.nodeId === node.nodeId &&
     known.snapshot.id === request.snapshot &&
+    known.askedMajor === request.postgresMajor &&
     isSameMoment(known, request);
   const described = isKnown ? known : await describe(deps, { ...cluster, node, epoch }, access, request);
   // The plan of a dry run has an earlier snapshot. The restore itself always names its own.
@@ -188,7 +190,7 @@ async function describe(
   deps: RestoreDeps,
   host: Cluster & { node: NodeInfo; epoch: number },
   { keys, repository }: RepositoryAccess,
-  { service, copyOf, snapshot: prefix, when, isRename, access }: Request,
+  { service, copyOf, snapshot: prefix, when, isRename, access, postgresMajor }: Request,
 ): Promise<Described> {
   const order = await readOrderFor(deps, host, keys, copyOf);
   const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
@@ -227,7 +229,13 @@ async function describe(
       deps,
       host,
       deps.clock.randomId(8),
-      { ...order, does: 'describe', snapshot: id, ...(sources && { sources }) },
+      {
+        ...order,
+        does: 'describe',
+        snapshot: id,
+        ...(sources && { sources }),
+        ...(postgresMajor && { postgresMajor }),
+      },
       awaited,
     );
   const found = await describeChosen(read, listing, snapshot, { node: host.node, isExact });
@@ -254,6 +262,7 @@ async function describe(
     copyOf,
     node: host.node,
     isExact,
+    askedMajor: postgresMajor,
     passedOver,
     lacking,
     known: newestByCluster(restorableSaves(listing)),

@@ -33,6 +33,8 @@ export type RestoreInput = Cluster &
     /** The time of each cluster's newest snapshot. */
     known: Record<string, string>;
     noStart: boolean;
+    /** The major version of PostgreSQL that the user has named. */
+    askedMajor: number | undefined;
     /** The keys come from a restore file. */
     isFromFile: boolean;
     /** The definition of a removed service knows where its data was kept. */

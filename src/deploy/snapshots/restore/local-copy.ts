@@ -21,6 +21,7 @@ import { throwFirst, whyUnsupported } from '../rules.ts';
 import { type Cluster, candidatesOf, chooseHost, idsOf } from './choose.ts';
 import { participants, readBlocked } from './gather.ts';
 import { refuseBusy, refuseWithoutRoom, whyBarred, whyNotForHosts } from './plan-restore.ts';
+import { planVersion } from './postgres-version.ts';
 import type { RestoreDeps } from './restorer.ts';
 import { startAdvice } from './state.ts';
 
@@ -155,7 +156,14 @@ function planLocalRestore(input: LocalInput): LocalPlan {
   const { release, why } = chooseRelease(input);
   const from = why === '' ? 'snapshot' : 'cluster';
   const room = { service, nodeId: host.node.nodeId, neededBytes: bytesToRestore(copy), spareBytes: host.spareBytes };
+  const ofPostgres = planVersion({
+    ...host,
+    nodeId: room.nodeId,
+    saved: copy.postgresMajor,
+    asked: request.postgresMajor,
+  });
   const plan: RestorePlan = {
+    ...ofPostgres,
     ...room,
     snapshot: copy.snapshot,
     isNew: false,
@@ -166,7 +174,12 @@ function planLocalRestore(input: LocalInput): LocalPlan {
     ...(request.noStart && { noStart: true }),
     missingPackages: [],
     notes: notesOf(input, release, why),
-    refusals: [...refuseBusy(definition), ...refuseUnnamed(input), ...refuseWithoutRoom(definition, room)],
+    refusals: [
+      ...refuseBusy(definition),
+      ...refuseUnnamed(input),
+      ...ofPostgres.refusals,
+      ...refuseWithoutRoom(definition, room),
+    ],
   };
   return { plan, definition, why };
 }

@@ -23,6 +23,7 @@ import { copiedBy } from './copied-data.ts';
 import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
 import { timesOf } from './moment.ts';
 import { restorePlanNotes, startNotes } from './notes.ts';
+import { planVersion } from './postgres-version.ts';
 import { refuseStaleCopy } from './stale-copy.ts';
 import { refuseDuringRestore } from './state.ts';
 import { lossText, refuseReplay } from './unreplayable.ts';
@@ -124,7 +125,10 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
   const caller = { ...names, uses: choice.release?.settings.uses };
   const targets = input.others.filter(({ current }) => current !== null);
   const loss = lossText(input.sources, input.unreplayable);
+  const majors = { ...input, nodeId: node.nodeId, saved: contents.dumps.postgres?.major, asked: input.askedMajor };
+  const ofPostgres = planVersion(majors);
   const plan: RestorePlan = {
+    ...ofPostgres,
     service,
     snapshot,
     ...(input.sources && { moment: timesOf(input.sources) }),
@@ -154,7 +158,7 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     ],
     refusals: [],
   };
-  return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };
+  return { ...plan, refusals: [...refuseBusy(definition), ...ofPostgres.refusals, ...refusalsOf(input, plan, facts)] };
 }
 
 export function refuseWithoutRoom(

@@ -145,7 +145,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
       // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
       await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
     } else {
-      const { access, sources, secretsFrom, withRelease, settings, withheld, adds, skipFailed } = source;
+      const { access, sources, secretsFrom, withRelease, settings, withheld, adds, skipFailed, postgresMajor } = source;
       const fetch: SnapshotOrder & { does: 'fetch' } = {
         ...(await readOrderFor(deps, place, access.keys, copyOf)),
         does: 'fetch',
@@ -157,6 +157,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
         ...(adds && { without: adds.without }),
         ...(withheld && { without: withheld.variables }),
         ...(skipFailed && { skipFailed }),
+        ...(postgresMajor && { postgresMajor }),
         ...(isRename && { isRename }),
       };
       const fetched = await runTask(deps, place, id, fetch, { onProgress, signal });

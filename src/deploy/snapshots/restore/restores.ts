@@ -135,6 +135,8 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
   };
 }
 
+const askedMajorOf = ({ postgresMajor }: SnapshotRequest<'restore'>) => postgresMajor && { postgresMajor };
+
 async function beginRestore(
   deps: RestoreDeps,
   request: SnapshotRequest<'restore'>,
@@ -158,7 +160,7 @@ async function beginRestore(
     to: 'restored',
     aside: request.id,
     why: release === null ? choice.why : '',
-    source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
+    source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }), ...askedMajorOf(request) },
     ...(copyOf && { copyOf }),
     ...(plan.moment && { moment: plan.moment }),
     notes: [...(plan.loss ? [`${plan.loss}.`] : []), ...lastingNotes(input)],
@@ -187,7 +189,7 @@ async function beginLocalRestore(
     // The files stay, and may be another service's.
     copied: definition.restore?.copied,
     excluded: [],
-    localSource: { skipFailed: request.skipFailed === true },
+    localSource: { skipFailed: request.skipFailed === true, ...askedMajorOf(request) },
     ...(coverage && { coverage }),
   });
 }

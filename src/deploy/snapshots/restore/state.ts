@@ -45,7 +45,7 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   /** Absent at the end and in an undo. */
   source?: Source | undefined;
   /** In its place, if `snapshot` is a local copy. */
-  localSource?: { skipFailed: boolean };
+  localSource?: { skipFailed: boolean; postgresMajor?: number };
 }
 
 export interface Source {
@@ -59,6 +59,7 @@ export interface Source {
   hasDatabase: boolean;
   hasRedis?: boolean;
   skipFailed?: true;
+  postgresMajor?: number;
   /** Only for a new service. */
   settings?: ServiceSettings;
   /** The secrets and the variables of the environment file that such a service must not get. */

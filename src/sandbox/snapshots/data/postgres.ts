@@ -6,16 +6,17 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOrEmpty } from '../../../base/files.ts';
 import { sum } from '../../../base/sum.ts';
-import { ClusterError } from '../../../errors.ts';
-import type { Dumps } from '../../../ports/snapshots.ts';
+import type { Dumps, WantedMajors } from '../../../ports/snapshots.ts';
 import { stagingPrefix } from '../../../services/database-import.ts';
 import { applicationName, postgresRoot, superuser } from '../../../services/postgres.ts';
+import { chooseMajor } from '../../../services/postgres-major.ts';
 import { describeEntry, listEntries, restoreEntries } from '../../postgres/load/archive.ts';
 import { type Client, createClient } from '../../postgres/load/client.ts';
 import { applyOwners, assumeOwners, readOwners } from '../../postgres/load/extensions.ts';
 import { type Loader, loadArchive } from '../../postgres/load/load.ts';
 import { keepPaths } from '../../postgres/load/relax.ts';
 import { withoutPassword } from '../../postgres/login.ts';
+import { installedMajors } from '../../postgres/programs.ts';
 import { startServer } from '../../postgres/server.ts';
 import { leftOutNotes, unrestorable, withoutValues } from './postgres-failures.ts';
 
@@ -93,20 +94,21 @@ async function loadDatabase(
   return keepPaths(client, from.major);
 }
 
+interface LoadOptions {
+  signal: AbortSignal;
+  skipFailed: boolean;
+  indexWorkers?: number;
+  majors?: WantedMajors | undefined;
+}
+
 /** Creates the database of `state`, which has none, and returns notes. The caller syncs it. Throws ClusterError. */
 export async function loadPostgres(
   state: string,
   dir: string,
   from: Dumped,
-  { signal, skipFailed, indexWorkers = 0 }: { signal: AbortSignal; skipFailed: boolean; indexWorkers?: number },
+  { signal, skipFailed, indexWorkers = 0, majors }: LoadOptions,
 ): Promise<string[]> {
-  const client = createClient(state, signal);
-  const { major } = client;
-  if (major < from.major) {
-    const message = `the snapshot is from PostgreSQL ${from.major}, and this host has only PostgreSQL ${major}`;
-    const next = `install postgresql-${from.major} or newer on the host, or restore on a newer distribution`;
-    throw new ClusterError('operator-needed', message, { next });
-  }
+  const major = chooseMajor(from.major, installedMajors(), majors);
   // A new cluster has two of the roles. Since version 16, a grantor needs rights that older versions did not record.
   const roles = withoutPassword(readFileSync(join(dir, 'roles.sql'), 'utf8'))
     .replace(new RegExp(`^CREATE ROLE (${superuser}|${applicationName});$`, 'gm'), '')
@@ -121,8 +123,9 @@ export async function loadPostgres(
     leftOut.push(...objects);
   };
   const settings = { ...temporarySettings, max_wal_size: '64MB', max_parallel_maintenance_workers: `${indexWorkers}` };
-  const server = await startServer(state, { settings, signal });
+  const server = await startServer(state, { settings, signal, major });
   try {
+    const client = createClient(state, signal);
     onFailed((await client.attempt(roles)).map((error) => `a setting or right of a role (${error})`));
     for (const name of readdirSync(dir).flatMap((file) => /^(.*)\.dump$/.exec(file)?.[1] ?? []))
       notes.push(...(await loadDatabase(client.on(decodeURIComponent(name)), `${dir}/${name}`, from, onFailed)));

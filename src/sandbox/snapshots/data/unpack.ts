@@ -53,7 +53,7 @@ export function placeSqlite(copy: string, path: string, place = path): string {
 }
 
 export const unpack: Step<'unpack'> = async (
-  { order: { dumps, skipFailed = false, places, keepsPostgres }, dirs: { copy } },
+  { order: { dumps, skipFailed = false, places, keepsPostgres, majors }, dirs: { copy } },
   { signal, onProgress },
 ) => {
   const state = directoryIn(copy, 'state');
@@ -73,7 +73,7 @@ export const unpack: Step<'unpack'> = async (
     const dir = directoryIn(copy, 'dumps/postgres');
     for (const name of ['roles.sql', `${applicationName}.dump`, ...readdirSync(dir)])
       fileIn(copy, `dumps/postgres/${name}`);
-    notes.unshift(...(await loadPostgres(state, dir, dumps.postgres, { signal, skipFailed })));
+    notes.unshift(...(await loadPostgres(state, dir, dumps.postgres, { signal, skipFailed, majors })));
   }
   await removeTree(join(copy, 'dumps'));
   onProgress({ step: 'writing to the disk' });
