@@ -19,7 +19,7 @@ import { type DatabaseServer, type ServerOptions, type Started, startProgram } f
 import type { TcpEndpoint } from '../databases/relay.ts';
 import { initialSettings, writeDefaults } from './defaults.ts';
 import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
-import { type Programs, programsFor } from './programs.ts';
+import { installedPrograms, type Programs, programsFor } from './programs.ts';
 
 export type Server = Programs & DatabaseServer<TcpEndpoint>;
 
@@ -122,7 +122,8 @@ export async function startServer(state: string, options: ServerOptions = {}): P
   const root = postgresRoot(state);
   // An empty mount point remains after the user has accepted the loss of its volume.
   quietly(() => rmdirSync(root));
-  const programs = programsFor(state);
+  const allowed = installedPrograms().filter(({ major }) => major === (options.major ?? major));
+  const programs = programsFor(state, allowed);
   if (!hasDatabase(state)) await create(root, programs, options);
   try {
     writeDefaults(root, programs);
