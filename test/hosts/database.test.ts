@@ -206,7 +206,8 @@ it('a database of version 15 never starts empty, and the guide takes it to 17', 
   await hide(15);
   expect((await host.run(['systemctl', 'restart', unit])).code).not.toBe(0);
   await writeShop('4');
-  expect(await sh('claudecluster deploy', { fails: true })).toContain('install postgresql-15 again');
+  expect(await sh('claudecluster deploy', { fails: true })).toContain('the database of shop did not start');
+  expect(await sh('claudecluster deploy --skip-snapshot', { fails: true })).toContain('install postgresql-15 again');
   await show(15);
   expect(await sql('SHOW server_version')).toMatch(/^15\./);
   await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
