@@ -46,7 +46,7 @@ interface HostCommand {
 export const register: Register = (program) => {
   const example = 'claudecluster database import shop shop.dump';
   const database = withGlobals(program.command('database'))
-    .description("connect to a service's PostgreSQL, import a dump, or rebuild its indexes")
+    .description("connect to a service's PostgreSQL, import a dump, rebuild indexes, or replace passwords")
     .examples('claudecluster database connect shop', example);
   withNamedService(withVia(withGlobals(database.command('connect'))))
     .description('open a local port for a database client, and print its URL')
