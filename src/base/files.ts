@@ -18,6 +18,7 @@ import {
   statSync,
   symlinkSync,
   unlinkSync,
+  writeFileSync,
   writeSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -72,6 +73,13 @@ export function createDisk(before: DiskHook = () => {}): Disk {
   };
 }
 
+/** Skips fsync, for files that need not survive a power failure. */
+export const unsyncedDisk: Disk = {
+  ...createDisk(),
+  create: (path, text, mode) => writeFileSync(path, text, { mode, flag: 'wx' }),
+  fsyncDir() {},
+};
+
 /**
  * Creates a directory unless it exists. It never creates the parent, so that a process cannot partly recreate a removed
  * base directory. Throws errno errors.
@@ -114,6 +122,8 @@ export function errno(error: unknown): string {
   if (typeof error !== 'object' || error === null || !('code' in error)) return '';
   return typeof error.code === 'string' ? error.code : '';
 }
+
+export const isDiskFull = (error: unknown): boolean => ['ENOSPC', 'EDQUOT'].includes(errno(error));
 
 /** `.dist.tmp-<pid>-<ns>` is unique on this host, and the pid shows whether its creator is still running. */
 export function tmpName(path: string): string {

@@ -12,7 +12,7 @@ import { killRsync } from './support/fault-injector.ts';
 
 const { fault } = faultSuite({
   section: 'Transfer and disk',
-  start: smallDisks(420),
+  start: smallDisks(452),
   root: true,
 });
 

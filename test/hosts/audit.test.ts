@@ -63,8 +63,9 @@ describe('an audit log in which', () => {
 });
 
 describe('a full disk', () => {
-  it('blocks audited changes until space is free, and the node keeps running', async () => {
+  it('without spare space blocks audited changes until space is free, and the node keeps running', async () => {
     await at(0).run(['sh', '-c', 'cat /dev/zero > /var/lib/claudecluster/ballast']);
+    await at(0).run(['sh', '-c', 'cd /var/lib/claudecluster; rm -r node/data/spare*; cat /dev/zero >> ballast']);
     const refused = await makeToken();
     expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('audit')]);
     expect((await at(0).run(['claudecluster', 'status'])).code).toBe(0);

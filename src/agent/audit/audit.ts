@@ -3,14 +3,14 @@
  * fails. Update commands, rollbacks and refusals are written in the background. Each kind of refusal is written once in
  * four hours and then counted, so a flood of them neither fills the disk nor displaces other lines.
  */
-import { writeFileSync } from 'node:fs';
-import { createDisk, errno } from '../../base/files.ts';
+import { type Disk, errno, isDiskFull, unsyncedDisk } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
 import { createQueue } from '../../base/queue.ts';
 import { rateLimitedWarn } from '../../base/rate-limited-warn.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import { isFullAt, type SpareSpace } from '../disks/spare.ts';
 import { type Append, type AuditStorage, appendDurably, appendEvent, headOf } from './files.ts';
 import type { AuditEvent, AuditHead } from './line.ts';
 
@@ -35,22 +35,18 @@ export interface AuditDeps extends AuditStorage {
   clock: Clock;
   logger: Pick<Logger, 'warn'>;
   append?: Append;
+  /** Default: nothing is written on a full disk. */
+  spare?: Pick<SpareSpace, 'lockDisk' | 'makeRoom'>;
 }
 
 /** How long to wait for another process to write its line, in ms. */
 const lockMs = 30_000;
 const lockRetryMs = 10;
 
-/** Skips fsync: the lock is taken often and need not survive a power failure. */
-const unsyncedDisk = {
-  ...createDisk(),
-  create: (path: string, text: string, mode: number) => writeFileSync(path, text, { flag: 'wx', mode }),
-};
-
-async function lockAuditLog({ lock, clock }: AuditDeps): Promise<Disposable> {
+async function lockAuditLog({ lock, clock }: AuditDeps, disk: Disk): Promise<Disposable> {
   const until = clock.nowMs() + lockMs;
   for (;;) {
-    const attempt = tryLock(lock, 'audit', unsyncedDisk);
+    const attempt = tryLock(lock, 'audit', disk);
     if (attempt.held) return { [Symbol.dispose]: attempt.release };
     if (clock.nowMs() >= until) throw new Error(`process ${attempt.by?.pid ?? '?'} holds ${lock}`);
     await clock.sleep(lockRetryMs);
@@ -65,9 +61,17 @@ export function createAudit(deps: AuditDeps): Audit {
 
   const write = (event: AuditEvent): Promise<void> => {
     const at = clock.wallIso();
+    // The leader's commands go on all night, and would use up the space that an operator needs in the morning.
+    const spare = event.who.startsWith('node/') ? undefined : deps.spare;
     const written = queue.run(async () => {
-      using _lock = await lockAuditLog(deps);
-      await appendEvent(deps, event, at, append);
+      using _lock = await lockAuditLog(deps, spare?.lockDisk ?? unsyncedDisk);
+      // Only the present file has blocks ahead, so a full disk postpones the rotation.
+      const storage = isFullAt(dir) ? { ...deps, fileBytes: Number.POSITIVE_INFINITY } : deps;
+      await appendEvent(storage, event, at, append).catch((thrown: unknown) => {
+        if (spare === undefined || !isDiskFull(thrown)) throw thrown;
+        spare.makeRoom();
+        return appendEvent(storage, event, at, append);
+      });
     });
     return written.catch((cause: unknown) => {
       throw new ClusterError(

@@ -40,6 +40,7 @@ function setUp(services: string[] = []) {
       logger: pino({ enabled: false }),
       reserveBytes: undefined,
       isBuilding: (service) => service === state.building,
+      refillSpare: async () => {},
     });
   const watch = start();
   const lowAt = async (free: number, of = watch): Promise<string[]> => {

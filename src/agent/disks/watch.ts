@@ -21,6 +21,8 @@ export interface DiskWatchDeps {
   /** `diskReserveBytes`. */
   reserveBytes: number | undefined;
   isBuilding(service: string): boolean;
+  /** See spare.ts. Never rejects. */
+  refillSpare(): Promise<void>;
 }
 
 export interface DiskWatch {
@@ -74,6 +76,7 @@ export function createDiskWatch(deps: DiskWatchDeps): DiskWatch {
     return judge(disk);
   };
   const check = async (): Promise<void> => {
+    void deps.refillSpare();
     try {
       if (clock.nowMs() - found.atMs >= findMs) found = { disks: findDisks(deps), atMs: clock.nowMs() };
     } catch (thrown) {

@@ -1,9 +1,9 @@
 /** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
-import { existsSync, lstatSync, readdirSync, unlinkSync, watch, writeFileSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, unlinkSync, watch } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { z } from 'zod';
 import { errorOfReply, errorReply } from '../../base/error-reply.ts';
-import { createDisk, type Disk, errno, orElse, quietly, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
+import { type Disk, errno, orElse, quietly, readTextOrNull, unsyncedDisk, writeJsonAtomic } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { onTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
@@ -17,6 +17,8 @@ export interface RootHelperClientDeps {
   clock: Clock;
   /** Withdraws the request, or keeps it from being written. Default: only the end of the process does. */
   cancelled?: AbortSignal | undefined;
+  /** Writes the request. Default: without fsync, because root refuses a request from before the boot. */
+  disk?: Disk | undefined;
 }
 
 /** JSON leaves out a field that is undefined. */
@@ -26,13 +28,6 @@ type Sent<R> = { [K in keyof R]: R[K] | undefined };
 const helperWorkMs = 120_000;
 /** A watch reports the answer at once. The poll serves a kernel that has no watch left. */
 const pollMs = 100;
-
-/** Root refuses a request from before the boot, so none needs to reach the disk. */
-const unsynced: Disk = {
-  ...createDisk(),
-  create: (path, text, mode) => writeFileSync(path, text, { mode, flag: 'wx' }),
-  fsyncDir() {},
-};
 
 const reply = z.union([z.object({ answer: z.looseObject({}) }), z.object({ error: errorReply })]);
 
@@ -58,7 +53,7 @@ export interface RootQueue {
 
 /** Like `callRootHelper`, for any of root's request queues. */
 export async function callQueue<T extends object>(
-  { run, clock, cancelled }: Omit<RootHelperClientDeps, 'own'>,
+  { run, clock, cancelled, disk = unsyncedDisk }: Omit<RootHelperClientDeps, 'own'>,
   queue: RootQueue,
   request: object,
 ): Promise<T> {
@@ -68,7 +63,7 @@ export async function callQueue<T extends object>(
   const answerFile = join(answersOf(run), id);
   if (cancelled?.aborted) throw cancelledError();
   try {
-    writeJsonAtomic(path, request, unsynced);
+    writeJsonAtomic(path, request, disk);
   } catch (cause) {
     const next = 'free up disk space or make the disk writable';
     throw new ClusterError(

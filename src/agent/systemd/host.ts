@@ -7,7 +7,7 @@ import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
-import { errno, makeDir, orElse, quietly } from '../../base/files.ts';
+import { type Disk, errno, makeDir, orElse, quietly } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { previousRelease } from '../../base/previous-release.ts';
@@ -92,6 +92,7 @@ import {
   streamSocket,
 } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
+import { mayFreeSpace } from '../disks/spare.ts';
 import { withAdoptedUnits } from './adopted-host.ts';
 import { createHostDatabases, hasMemoryController } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
@@ -110,6 +111,8 @@ export interface SystemdHostDeps {
   reserveBytes?: number | undefined;
   /** From the node's configuration. Default: `defaultProxySettings`. */
   proxy?: ProxySettings;
+  /** Writes the requests that may free space. Default: they fail on a full disk. */
+  spareDisk?: Disk;
 }
 
 /** Root may have to copy and hash 60,000 files on a slow disk. */
@@ -393,7 +396,7 @@ function createVariablesReader(send: ReturnType<typeof createSender>) {
 }
 
 /** Sends each service's requests in order. Only the first one needs the root helper, which opens the queue. */
-function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
+function createSender({ paths: { own, run }, clock, spareDisk }: SystemdHostDeps) {
   const queue = createKeyedQueue();
   // Someone may have stopped the queue of these services.
   const unanswered = new Set<string>();
@@ -401,15 +404,16 @@ function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
     { name, requests, openMark }: ServicePaths,
     request: QueueRequest,
   ): Promise<T> => {
+    const disk = mayFreeSpace(request) ? spareDisk : undefined;
     try {
       // If this fails, writing the request reports the reason.
       quietly(() => makeDir(requests));
       // Any request that is still there came from an earlier daemon.
       dropRequestsIn(requests);
       if (unanswered.delete(name) || !existsSync(openMark))
-        await callRootHelper({ own, run, clock }, { verb: 'open-service', service: name });
+        await callRootHelper({ own, run, clock, disk }, { verb: 'open-service', service: name });
       return await callQueue<T>(
-        { run: servicesOf(run), clock },
+        { run: servicesOf(run), clock, disk },
         { dir: requests, unit: queueUnit(name), workMs },
         request,
       );

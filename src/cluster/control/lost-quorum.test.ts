@@ -9,13 +9,16 @@ const unanswered = new ClusterError('unavailable', 'the store does not answer', 
 const refusing = new ClusterError('unavailable', 'refuses connections');
 
 /** Calls n1, whose API fails, given these responses of the other voters. */
-async function callN1(answers: Record<string, ClusterError | string>, { isSuspect = false, hasStore = false } = {}) {
+async function callN1(
+  answers: Record<string, ClusterError | string>,
+  { isSuspect = false, hasStore = false, space = { freeBytes: 1e9, freeInodes: 1e3 } } = {},
+) {
   const clientPool = {
     getConnection: (_: string, nodeId: string) => ({
       healthCheck: async () => {
         const answer = answers[nodeId];
         if (answer instanceof ClusterError) throw answer;
-        return { healthy: false, reasons: [answer] };
+        return { healthy: false, reasons: [answer], diskFreeBytes: answer === 'no space' ? 0 : 1e9 };
       },
     }),
   } as unknown as ClientPool;
@@ -27,6 +30,7 @@ async function callN1(answers: Record<string, ClusterError | string>, { isSuspec
     store: { get: () => (hasStore ? Promise.resolve(null) : new Promise<never>(() => {})) },
     clock: { sleep: () => new Promise<void>((done) => setImmediate(done)) },
     isStoreSuspect: () => isSuspect,
+    readSpace: async () => space,
   };
   const error = await explainOutages(deps, { start })
     .start()
@@ -50,6 +54,16 @@ it('no lost quorum is reported while enough voters respond, and their own reason
   expect(detail.seen).toBe('n2: refuses connections\nn3: etcd does not run: exit code 1');
   const denied = new ClusterError('denied', 'a certificate of another cluster');
   expect((await callN1({ n2: denied, n3: denied })).error.detail.silentVoters).toEqual([]);
+});
+
+it.each([
+  [{}, { freeBytes: 4_096, freeInodes: 1e3 }, 'the disk of n1 is full', 'n1'],
+  [{}, { freeBytes: 1e9, freeInodes: 0 }, 'the disk of n1 is full', 'n1'],
+  [{ n2: 'no space', n3: 'no space' }, { freeBytes: 1e9, freeInodes: 1e3 }, 'the disks of n2, n3 are full', 'n2'],
+])('a full disk is named as the reason why the store does not respond (%#)', async (answers, space, cause, host) => {
+  const { message, detail } = (await callN1(answers, { space })).error;
+  expect([message, detail.silentVoters]).toEqual([`${cause}, so the store is not responding`, []]);
+  expect(detail.next).toContain(`claudecluster run NAME --host ${host} -- rm`);
 });
 
 it('a call is not started while the quorum is known to be lost, but is while the store is only slow', async () => {

@@ -7,11 +7,20 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
+import type { DiskSpace } from '../../release/disk-space.ts';
 import { quorumOf } from '../../rollout/quorum.ts';
 import type { OtherVoter } from '../members/generation.ts';
 
 /** Timeout of a health check and of a test read, ms. It is short because a user is waiting. */
 const healthTimeoutMs = 1_000;
+
+/** etcd allocates each file of its log at once. */
+const storeNeeds = { bytes: 64 * 1024 ** 2, inodes: 8 };
+
+type FreeSpace = Pick<DiskSpace, 'freeBytes' | 'freeInodes'>;
+
+const isFull = ({ freeBytes, freeInodes }: FreeSpace): boolean =>
+  freeBytes < storeNeeds.bytes || (freeInodes !== null && freeInodes < storeNeeds.inodes);
 
 export interface OutageDeps {
   selfNodeId: string;
@@ -22,6 +31,8 @@ export interface OutageDeps {
   clock: Pick<Clock, 'sleep'>;
   /** The voter's own periodic reads have failed lately. */
   isStoreSuspect(): boolean;
+  /** Of the disk with the voter's own store. */
+  readSpace(): Promise<FreeSpace>;
 }
 
 const stillWorks = [
@@ -66,7 +77,27 @@ async function findOutage(deps: OutageDeps): Promise<ClusterError | null> {
   return responds ? null : explained;
 }
 
-/** Returns the error for a store that does not respond. It names the missing voters if the quorum is lost. */
+interface VoterAnswer {
+  nodeId: string;
+  isSilent: boolean;
+  seen: string;
+  hasFullDisk?: boolean;
+}
+
+function fullDiskError(nodeId: string, full: string[]): ClusterError {
+  const disks = full.length === 1 ? `the disk of ${full[0]} is` : `the disks of ${full.join(', ')} are`;
+  return new ClusterError('unavailable', `${disks} full, so the store is not responding`, {
+    nodeId,
+    next: [
+      'see what takes the space: claudecluster status --disk',
+      `delete files of a service: claudecluster run NAME --host ${full[0]} -- rm FILE`,
+      'the store continues within a minute after that',
+    ].join('\n'),
+    silentVoters: [],
+  });
+}
+
+/** Returns the error for a store that does not respond. It names the missing voters, or those with a full disk. */
 async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
   const { selfNodeId: nodeId, clientPool, otherVoters } = deps;
   const storeIsDown = (seen: string, check: string): ClusterError =>
@@ -77,10 +108,12 @@ async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
       silentVoters: [],
     });
   if (otherVoters === null) return storeIsDown('', 'check the quorum of the external etcd, and the connection to it');
-  const ask = async (one: OtherVoter): Promise<{ nodeId: string; isSilent: boolean; seen: string }> => {
+  const ask = async (one: OtherVoter): Promise<VoterAnswer> => {
     try {
-      const { healthy, reasons } = await clientPool.getConnection(one.address, one.nodeId).healthCheck(healthTimeoutMs);
-      return { nodeId: one.nodeId, isSilent: false, seen: healthy ? 'healthy' : reasons.join(', ') };
+      const health = await clientPool.getConnection(one.address, one.nodeId).healthCheck(healthTimeoutMs);
+      const { healthy, reasons, diskFreeBytes: freeBytes, diskFreeInodes: freeInodes = null } = health;
+      const seen = healthy ? 'healthy' : reasons.join(', ');
+      return { nodeId: one.nodeId, isSilent: false, seen, hasFullDisk: isFull({ freeBytes, freeInodes }) };
     } catch (thrown) {
       const { code, message } = asClusterError(thrown);
       // A voter that refuses the request is running.
@@ -93,8 +126,10 @@ async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
   const quorum = quorumOf(voters);
   const responding = voters - unresponsive.length;
   if (responding >= quorum) {
-    const check = `look for a full disk with \`claudecluster status --disk\`, and see log/etcd.log of ${nodeId}`;
-    return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), check);
+    const self = { nodeId, hasFullDisk: await deps.readSpace().then(isFull, () => false) };
+    const full = [self, ...others].flatMap((one) => (one.hasFullDisk ? one.nodeId : []));
+    if (full.length > 0) return fullDiskError(nodeId, full);
+    return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), `see log/etcd.log of ${nodeId}`);
   }
   const names = unresponsive.map((one) => one.nodeId);
   const detail = {

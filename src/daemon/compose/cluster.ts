@@ -39,6 +39,7 @@ import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/views/
 import { ClusterError } from '../../errors.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
 import { releasePath } from '../../release/store.ts';
 import { readVersion } from '../../release/version.ts';
 import { isEnded } from '../../rollout/record.ts';
@@ -151,6 +152,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps, ownAgent
     clientPool,
     selfNodeId: nodeId,
     isStoreSuspect: () => (membership.lastView().ageMs ?? Number.POSITIVE_INFINITY) > heartbeatMs + 1_000,
+    readSpace: () => readDiskSpace(context.boot.etcd),
     otherVoters: usesExternalEtcd(config)
       ? null
       : () => knownNodes().filter((one) => one.role === 'voter' && one.nodeId !== nodeId),

@@ -4,6 +4,7 @@ import { realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { type Audit, createAudit } from '../../agent/audit/audit.ts';
+import { createSpareSpace, type SpareSpace } from '../../agent/disks/spare.ts';
 import { loadProto, type Proto } from '../../api/proto.ts';
 import { createRevoked, type Revoked } from '../../api/revoked.ts';
 import { loadPems, loadTls, type Tls } from '../../api/tls.ts';
@@ -34,6 +35,8 @@ export interface NodeContext {
   notifier: SystemdNotifier;
   /** The log of changes and refusals on this node. */
   audit: Audit;
+  /** Lets an operator clean up a full disk. */
+  spare: SpareSpace;
   /** Revoked certificates. */
   revoked: Revoked;
   /** Random id of this start. */
@@ -66,19 +69,22 @@ export async function nodeContext(config: NodeConfig, bundle: string, logger: Lo
   const paths = nodePaths(config.own);
   const real = realpathSync(bundle);
   const version = await readVersion(dirname(real));
+  const boot = bootstrapPaths(paths.data);
+  const spare = createSpareSpace({ own: config.own, etcd: boot.etcd, logger });
   return {
     config,
     clock: systemClock,
     logger,
     paths,
-    boot: bootstrapPaths(paths.data),
+    boot,
     tls: loadTls(config.tls),
     proto: loadProto(),
     bundle: real,
     version,
     release: releaseRef(version),
     notifier: createSystemdNotifier(process.env),
-    audit: createAudit({ ...config.audit, dir: paths.audit, lock: paths.auditLock, clock: systemClock, logger }),
+    audit: createAudit({ ...config.audit, dir: paths.audit, lock: paths.auditLock, clock: systemClock, logger, spare }),
+    spare,
     revoked: createRevoked(join(paths.data, 'revoked.json'), logger),
     incarnation: systemClock.randomId(8),
     state: { notReady: `${config.nodeId} has not reached its cluster yet`, stopping: false, memberId: null, cas: '' },

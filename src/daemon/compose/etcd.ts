@@ -56,9 +56,10 @@ export function composeStores({ config, managed, etcdTls: tls, clock, boot }: St
 
 /** Returns the node's etcd member, or null if it runs none. */
 export function composeMember(context: StoreContext, { store, admin }: Stores): EtcdMember | null {
-  const { config, managed, boot, paths, clock, logger } = context;
+  const { config, managed, boot, paths, clock, logger, spare } = context;
   if (managed === null) return null;
   const { nodeId } = config;
+  const repairOlderData = createOlderDataRepair({ nodeId, raft: createRaftObserver(admin, clock), store, clock });
   return createEtcdMember({
     clock,
     logger,
@@ -67,7 +68,10 @@ export function composeMember(context: StoreContext, { store, admin }: Stores): 
     pidFile: join(paths.run, 'etcd.pid'),
     logFile: join(paths.log, 'etcd.log'),
     probe: { address: managed.client, tls: context.etcdTls },
-    repair: createOlderDataRepair({ nodeId, raft: createRaftObserver(admin, clock), store, clock }),
+    repair(exitReason) {
+      spare.makeRoomForStore();
+      return repairOlderData(exitReason);
+    },
     comparesData: () => !isOnTrialOrProbation(config.base),
     argv: () => {
       const start = prepareEtcdStart(boot, nodeId, managed.peer);

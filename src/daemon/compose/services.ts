@@ -70,15 +70,21 @@ const cleanUpMs = 600_000;
 const rescanMs = 2_000;
 
 export function composeServices(
-  { config, bundle, clock, logger, tls, proto }: NodeContext,
+  { config, bundle, clock, logger, tls, proto, spare }: NodeContext,
   { queries, draining, touch, exists, locate, onUpload }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const program = [process.execPath, bundle];
   const reserve = reserveBytes === undefined ? {} : { reserveBytes };
   const host = isInstalled(config)
-    ? createSystemdHost({ paths: hostPaths(), clock, proxy: parseProxySettings(config.proxy), ...reserve })
-    : createSupervisedHost({ base, program, clock, logger, keepReleases, ...reserve });
+    ? createSystemdHost({
+        paths: hostPaths(),
+        clock,
+        proxy: parseProxySettings(config.proxy),
+        spareDisk: spare.disk,
+        ...reserve,
+      })
+    : createSupervisedHost({ base, program, clock, logger, keepReleases, makeRoom: spare.makeRoom, ...reserve });
   const shared = { host, clock, logger };
   const sandboxes = createListSandboxes(hostPaths(), clock);
   const releases = createServiceTransfers({
@@ -153,7 +159,14 @@ export function composeServices(
   const isNeededOnWorker = async (service: string): Promise<boolean> =>
     host.process(service) !== null || hasData(host.baseOf(service)) || mayFetch(nodeId, service);
   const disks = isInstalled(config) ? createInstalledDisks(hostPaths()) : createOwnDisks(supervisedLayout(base), clock);
-  const diskWatch = createDiskWatch({ host: disks, clock, logger, reserveBytes, isBuilding: builds.isActive });
+  const diskWatch = createDiskWatch({
+    host: disks,
+    clock,
+    logger,
+    reserveBytes,
+    isBuilding: builds.isActive,
+    refillSpare: spare.refill,
+  });
   const top = createTopRecorder({
     ...shared,
     machine: createMachine(isInstalled(config) ? readWaits : undefined),

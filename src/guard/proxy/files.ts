@@ -14,7 +14,7 @@
  */
 import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { errno, namesIn, orElse, quietly, readOrEmpty } from '../../base/files.ts';
+import { isDiskFull, namesIn, orElse, quietly, readOrEmpty } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -145,8 +145,6 @@ export function createDirectories({ dir, records }: ProxyPaths): void {
   mkdirSync(records, { recursive: true, mode: 0o755 });
   mkdirSync(dir, { recursive: true, mode: 0o700 });
 }
-
-export const isDiskFull = (error: unknown): boolean => ['ENOSPC', 'EDQUOT'].includes(errno(error));
 
 /**
  * Replaces a file of this boot, which needs no fsync. A full disk has no room for a second copy, so the file is then

@@ -4,14 +4,13 @@
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno, quietly } from '../../base/files.ts';
+import { errno, isDiskFull, quietly } from '../../base/files.ts';
 import { tryLock, unlockInBackground } from '../../base/lock.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { assetsRoot, readKeptAssets } from '../../services/assets.ts';
 import { askWorker, reload } from './control.ts';
 import {
   createDirectories,
-  isDiskFull,
   type ProxyHost,
   readLogin,
   readRecord,

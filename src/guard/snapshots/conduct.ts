@@ -2,7 +2,7 @@
 
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno } from '../../base/files.ts';
+import { isDiskFull } from '../../base/files.ts';
 import { lockHolder, tryLock, unlockInBackground } from '../../base/lock.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { lostPeerCode } from '../../ports/moves.ts';
@@ -84,7 +84,7 @@ export async function conductTask(deps: ConductorDeps, { id, task }: SnapshotPla
       writes ? watching(run, await createDiskWatch(run, over), () => runTask(run, task)) : runTask(run, task);
     status = { state: 'succeeded', result: await watching(run, report, isShared ? work : () => inTurn(run, work)) };
   } catch (thrown) {
-    const isFull = ['ENOSPC', 'EDQUOT'].includes(errno(thrown));
+    const isFull = isDiskFull(thrown);
     const error = asClusterError(over.signal.reason ?? (isFull ? lackOfSpace(deps, 'the disk is full') : thrown));
     const isPass = task.does === 'send' || task.does === 'receive';
     status = { ...failureOf(error, run.mask), ...(isPass && { hasLostPeer: error.code === lostPeerCode }) };

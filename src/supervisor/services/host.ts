@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { freemem, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { mayFreeSpace } from '../../agent/disks/spare.ts';
 import { isSameProcess, readBootId, statFields, tickMs } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
 import { errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
@@ -70,6 +71,8 @@ export interface SupervisedHostDeps {
   /** Releases kept for each service in addition to those in use. Default 3. */
   keepReleases?: number | undefined;
   reserveBytes?: number | undefined;
+  /** Precedes a request that may free space, because the supervisor records it on the disk. Default: nothing does. */
+  makeRoom?(): void;
 }
 
 const startTimeoutMs = 30_000;
@@ -124,6 +127,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost & Me
       return pathsOf(name).base;
     },
     async request(service, request) {
+      if (mayFreeSpace(request)) deps.makeRoom?.();
       await ask({ cmd: 'request', service, request, keepReleases, reserveBytes: deps.reserveBytes }, requestTimeoutMs);
     },
     process(name) {
