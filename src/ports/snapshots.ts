@@ -199,7 +199,9 @@ export type AsideOrder =
    * use `unstarted` until the next start or swap.
    */
   | { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean; unstarted?: UnstartedRelease }
-  | { does: 'discard'; aside: string };
+  | { does: 'discard'; aside: string }
+  /** Deletes the files of a database from the state directory, unless the host has the service. */
+  | { does: 'discard-database'; kind: 'postgres' | 'redis' };
 
 /** See local-copies.ts. */
 export type LocalCopyOrder =
@@ -274,6 +276,8 @@ export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResult
   /** Where the other data lies now. null if the service had none. */
   swap: { path: string | null };
   discard: object;
+  /** The deleted directory. null if the host had none. */
+  'discard-database': { path: string | null };
   rehearse: RehearsalResult;
 }
 

@@ -148,6 +148,12 @@ ${guide('Import a database')}rm shop.dump`);
   expect(await page()).toBe('imported');
 });
 
+async function discardDatabase(): Promise<void> {
+  const [list = '', discard = ''] = guide('Remove it').split('\n');
+  const [, id = ''] = /(\w{8}) +PostgreSQL/.exec(await sh(list)) ?? [];
+  await sh(discard.replace(/\w{8}$/, id));
+}
+
 it('a removal stops the database and keeps its files for the next deployment', async () => {
   expect(await sh('claudecluster services remove shop')).toContain(files);
   await waitFor('its end', async () => (await property(host, unit, 'ActiveState')) === 'inactive', {
@@ -156,7 +162,7 @@ it('a removal stops the database and keeps its files for the next deployment', a
   await sh('claudecluster deploy');
   expect(await page()).toBe('imported');
   await sh('claudecluster services remove shop');
-  await host.ok(['sh', '-ec', guide('Remove it')]);
+  await discardDatabase();
   expect(existsSync(join(host.root, files))).toBe(false);
 });
 
@@ -167,7 +173,7 @@ it("a superuser's extension is created after the first migration has failed with
   expect(await sh('claudecluster deploy', { fails: true })).toContain('permission denied to create extension');
   await sh("claudecluster run shop -- psql -U postgres -c 'CREATE EXTENSION file_fdw'\nclaudecluster deploy");
   await sh('claudecluster services remove shop');
-  await host.ok(['sh', '-ec', guide('Remove it')]);
+  await discardDatabase();
   await writeShop('3');
 });
 

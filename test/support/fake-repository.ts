@@ -72,6 +72,7 @@ export class FakeRepository {
       case 'send':
       case 'receive':
       case 'set-aside':
+      case 'discard-database':
         throw new Error(`the task '${task.does}' needs no repository`);
       case 'test':
         return { snapshot: this.snapshots[0], started: true, why: '' };

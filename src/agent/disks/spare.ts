@@ -56,7 +56,7 @@ export const isFullAt = (path: string): boolean => orElse(() => !hasFree(path, f
 
 /** Only a person causes these requests. One that the daemon or the leader repeats would use up the spare files. */
 export function mayFreeSpace(request: QueueRequest): boolean {
-  if (request.verb === 'start-snapshot-task') return request.task.does === 'discard';
+  if (request.verb === 'start-snapshot-task') return ['discard', 'discard-database'].includes(request.task.does);
   return request.verb === 'start-one-off';
 }
 

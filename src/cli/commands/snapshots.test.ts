@@ -346,3 +346,19 @@ describe('services', () => {
     expect(out().match(/.*snapshot.*/g)).toEqual(['  Its data has no snapshots: claudecluster snapshots setup shop']);
   });
 });
+
+it("snapshots discard deletes a removed service's database only by its own ID, and with consent", async () => {
+  const data = { id: 'c0de'.repeat(4), nodeId: 'n1', path: '/old', at: null, version: null, excluded: [] };
+  const database = { id: 'dada'.repeat(4), nodeId: 'n1', kind: 'postgres', removedAt: '2026-01-01T00:00:00.000Z' };
+  const { cli, sent } = cluster({
+    replacedData: [{ all: [data], databases: [database] }],
+    discard: [{ paths: ['/old'] }],
+    discardDatabase: [{ paths: ['/postgres'] }],
+  });
+  expect((await cli('snapshots discard shop --yes')).out()).toMatch(/Deleted \/old.*stay.*dadadada +PostgreSQL +n1/s);
+  expect((await cli('snapshots discard shop dada')).code).toBe(2);
+  expect((await cli('snapshots discard shop dada --dry-run --yes')).out()).toContain('Delete this database');
+  expect(sent('discardDatabase')).toEqual([]);
+  expect((await cli('snapshots discard shop dada --yes')).out()).toContain('Deleted /postgres');
+  expect([sent('discard'), sent('discardDatabase')]).toMatchObject([[{ only: [data.id] }], [{ id: database.id }]]);
+});

@@ -19,7 +19,7 @@ import {
   type SnapshotOptions,
   showing,
 } from '../snapshots/calls.ts';
-import { discard } from '../snapshots/replaced.ts';
+import { discard } from '../snapshots/discard.ts';
 import { repositoryOf, restore, showStatus } from '../snapshots/restore.ts';
 import { setup } from '../snapshots/setup.ts';
 import { runTasks } from '../snapshots/tasks.ts';
@@ -114,10 +114,10 @@ export const register: Register = (program) => {
       ),
       '',
     );
-  add('discard', 'delete the data that restores have replaced, or moves have left', asks, withNamedService)
-    .argument('[ID]', 'the replaced data, from `snapshots status` (default: all)')
+  add('discard', 'delete the data that restores, moves or a removal have left', asks, withNamedService)
+    .argument('[ID]', 'replaced data or a database, from --dry-run (default: all but databases)')
     .option('--dry-run', 'only print the plan (default: apply it)')
-    .examples(example('discard'))
+    .examples(example('discard'), 'claudecluster snapshots discard shop 3f9a1c07   a database of a removed service')
     .runs(
       onService((ctx, service, id: string | undefined, options: SnapshotOptions & { dryRun?: boolean }) =>
         inScope(ctx, service, options, (scope) => discard(scope, id, options.dryRun)),

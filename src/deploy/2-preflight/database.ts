@@ -6,6 +6,7 @@ import { fixedPortsOf, matchesPlacement } from '../../services/spec.ts';
 import { withoutMark } from '../1-gather/data-hosts.ts';
 import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { databaseFilesOf } from '../model/database-files.ts';
 import { currentEngines, recordedEngines } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
@@ -105,8 +106,14 @@ export function missingVariables(input: DeployInput, nodeId: string): string[] {
   return facts.get(nodeId)?.missing.filter((name) => !provided.includes(name)) ?? [];
 }
 
-export const databaseNotes = (input: DeployInput, plan: DeployPlan): string[] =>
-  plan.refusals.length > 0 ? [] : engines.flatMap((engine) => notesOf(engine, input, plan));
+export function databaseNotes(input: DeployInput, plan: DeployPlan): string[] {
+  if (plan.refusals.length > 0) return [];
+  const notes = engines.flatMap((engine) => notesOf(engine, input, plan));
+  if (plan.action !== 'remove' || input.definition === null || databaseFilesOf(input.definition).length === 0)
+    return notes;
+  const command = `\`claudecluster snapshots discard ${plan.service}\``;
+  return [...notes, `after the removal, ${command} lists its databases, and deletes the one whose ID you add`];
+}
 
 function notesOf(engine: Engine, input: DeployInput, { service, action }: DeployPlan): string[] {
   const { field, noun, product, urlVariable } = engine;

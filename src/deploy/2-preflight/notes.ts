@@ -76,9 +76,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...publicPortNotes(input),
     ...targetNotes(input),
     ...dataPlanNotes(input, plan),
-    ...(plan.action === 'remove'
-      ? [...replacedDataNotes(input.definition, true), ...leftCopyNotes(input.definition, true)]
-      : []),
+    ...(plan.action === 'remove' ? [...replacedDataNotes(input.definition), ...leftCopyNotes(input.definition)] : []),
     ...copiedDataPlanNotes(input),
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),

@@ -32,18 +32,37 @@ export function amendDefinition(
   });
 }
 
-/** The same for several services in one transaction. `amend` is called only if all of them exist. */
-export async function amendDefinitions(
+/** The same for the record of data that outlives a removal, so `amend` is also called for a tombstone. */
+export function amendLeftovers(
+  deps: GatherDeps,
+  service: string,
+  epoch: number,
+  amend: (definition: Definition) => Definition | null,
+): Promise<void> {
+  return amendStored(deps, [service], epoch, ([stored]) => {
+    const definition = stored && amend(stored);
+    return definition ? { definitions: [definition] } : null;
+  });
+}
+
+type AmendAll = (definitions: Definition[]) => (Omit<Amendment, 'definition'> & { definitions: Definition[] }) | null;
+
+/** Like `amendDefinition`, for several services in one transaction. `amend` is called only if all of them exist. */
+export function amendDefinitions(deps: GatherDeps, services: string[], epoch: number, amend: AmendAll): Promise<void> {
+  return amendStored(deps, services, epoch, (stored) => (stored.every(unlessRemoved) ? amend(stored) : null));
+}
+
+async function amendStored(
   { store, clock, logger, journalOf }: GatherDeps,
   services: string[],
   epoch: number,
-  amend: (definitions: Definition[]) => (Omit<Amendment, 'definition'> & { definitions: Definition[] }) | null,
+  amend: AmendAll,
 ): Promise<void> {
   const [service = ''] = services;
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
     const stored = [];
     for (const name of services) stored.push(await readDefinition(store, name));
-    const existing = stored.flatMap(({ definition }) => unlessRemoved(definition) ?? []);
+    const existing = stored.flatMap(({ definition }) => definition ?? []);
     const amendment = existing.length === services.length ? amend(existing) : null;
     if (amendment === null) return;
     const { notification, ops = [] } = amendment;

@@ -7,6 +7,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { enginesOf } from '../../services/databases.ts';
 import { namesDuring } from '../domains/move.ts';
 import { gateOf, namesOf, replaceNames, withNames } from '../domains/rules.ts';
+import { withDatabaseFiles } from '../model/database-files.ts';
 import {
   type Definition,
   databasesOn,
@@ -66,11 +67,8 @@ function withOwnNames({ running, movedOut }: Definition, record: DeploymentRecor
 
 export function definitionAtEnd(before: Definition, ended: DeploymentRecord): Definition {
   const record = withOwnNames(before, ended);
-  const {
-    watch: _,
-    maintenance,
-    ...next
-  } = withDataHosts(before, afterOutcome(withFloorOf(record, before), record), record);
+  const after = withDatabaseFiles(before, afterOutcome(withFloorOf(record, before), record), record);
+  const { watch: _, maintenance, ...next } = withDataHosts(before, after, record);
   if (next.removedAt !== null) {
     delete next.floor;
     const known = knownSettings(next);

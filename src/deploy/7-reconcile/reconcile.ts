@@ -94,12 +94,12 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   };
 
   const isExpired = (
-    { removedAt, missed, dataOn = [], databaseOn, restore, move }: Definition,
+    { removedAt, missed, dataOn = [], databaseOn, unusedDatabases = [], restore, move }: Definition,
     { members, isSurplus }: Snapshot,
   ): boolean => {
     if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
-    // A later deployment must find the data that the removal has kept.
-    const aside = [...(restore?.asides ?? []), ...(move?.copies ?? [])];
+    // A later deployment, and `snapshots discard`, must find the data that the removal has kept.
+    const aside = [...(restore?.asides ?? []), ...(move?.copies ?? []), ...unusedDatabases];
     const keptOn = [...dataOn, databaseOn, ...aside.map(({ nodeId }) => nodeId)];
     const isNeeded = members.some(
       (node) => keptOn.includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),

@@ -87,6 +87,8 @@ export interface Definition extends Gate {
   databaseOn?: string;
   /** The kinds of database on that node. Default: only 'postgres'. */
   databases?: string[];
+  /** Further databases that may have files on a node. See database-files.ts. */
+  unusedDatabases?: { nodeId: string; kind: Engine['kind'] }[];
   /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
@@ -190,6 +192,7 @@ const schema = z.looseObject({
   dataOn: z.array(z.string()).optional(),
   databaseOn: z.string().optional(),
   databases: z.array(z.string()).optional(),
+  unusedDatabases: z.array(z.looseObject({ nodeId: z.string(), kind: z.string() })).optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
   running: z
@@ -241,6 +244,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     ...(tombstone?.roundsSerial && { roundsSerial: tombstone.roundsSerial }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
     ...(tombstone?.databases && { databases: tombstone.databases }),
+    ...(tombstone?.unusedDatabases && { unusedDatabases: tombstone.unusedDatabases }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }

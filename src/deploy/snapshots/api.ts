@@ -1,9 +1,11 @@
 /** What clients ask the leader about snapshots. One call carries all requests, and api/service-rights.ts limits it by role. */
+
 import type { Refusal } from '../../base/refusal.ts';
 import type { MomentTimes, When } from '../../ports/moments.ts';
 import type { DataPart, RoundSettings, RoundsState } from '../../ports/rounds.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import type { Coverage, Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
+import type { DatabaseKind } from '../../services/databases.ts';
 import type { MoveCalls } from './move/api.ts';
 
 /** `repository` is for display. `keys` is sealed for the service's recipients. */
@@ -115,6 +117,13 @@ export interface ReplacedData extends TaskRef {
   ofMove?: 'old' | 'partial';
 }
 
+/** The files of a database that a removed service may have on a host. */
+export interface LeftDatabase extends TaskRef {
+  kind: DatabaseKind;
+  /** ISO 8601. */
+  removedAt: string;
+}
+
 export interface UndoPlan {
   service: string;
   data: ReplacedData;
@@ -162,10 +171,12 @@ export interface SnapshotCalls extends MoveCalls {
   /** Swaps that data back, with the release that ran on it. */
   undo: { request: { id: string; data?: string; noStart?: true }; result: RestoreView };
   restoreStatus: { request: object; result: RestoreView | null };
-  /** What restores and moves have left, newest first. */
-  replacedData: { request: object; result: { all: ReplacedData[] } };
+  /** What restores and moves have left, newest first. This and the next two also serve a removed service. */
+  replacedData: { request: object; result: { all: ReplacedData[]; databases?: LeftDatabase[] } };
   /** Deletes the data that restores and moves have left: all, or `only` that with these ids. */
   discard: { request: { only?: string[] }; result: { paths: string[] } };
+  /** It is a request of its own, so that no list of ids deletes a database. */
+  discardDatabase: { request: { id: string }; result: { paths: string[] } };
   /**
    * After a copy, or a restore on a new cluster: starts workers, the application's schedules and pruning. From 0.10.0 on,
    * it needs `acceptLoss` if another cluster has saved the service since, and that also ends the condition.

@@ -64,6 +64,7 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('undo', { id, data: id.exactOptional(), noStart: flag }),
   request('restoreStatus', {}),
   request('discard', { only: z.array(id).max(1_000).exactOptional() }),
+  request('discardDatabase', { id }),
   request('resume', { acceptLoss: flag }),
   request('replacedData', {}),
   request('planMove', moveChoice),
@@ -83,11 +84,12 @@ const readOnly: readonly SnapshotAction[] = [
   'moveStatus',
 ];
 /** A restore or a move may have filled the disk of the audit log, and these are the way out. */
-const waysOut: readonly SnapshotAction[] = ['discard', 'undo', 'abortMove'];
+const waysOut: readonly SnapshotAction[] = ['discard', 'discardDatabase', 'undo', 'abortMove'];
 
 const wordsOfActions: Partial<Record<SnapshotAction, string>> = {
   move: 'move',
   abortMove: 'abort the move',
+  discardDatabase: 'delete a database after the removal',
   runAt: 'make a copy for run',
 };
 
@@ -104,6 +106,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
   if (readOnly.includes(value.action) || 'dryRun' in value) return null;
   const words = [
     `service ${value.service}: ${wordsOfActions[value.action] ?? `snapshots ${value.action}`}`,
+    value.action === 'discardDatabase' && `(${value.id.slice(0, 8)})`,
     'to' in value && `to ${value.to}`,
     'acceptDowntime' in value && 'accepting downtime',
     'acceptLoss' in value && 'accepting the loss of data',

@@ -30,6 +30,7 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   open: { minutes: 10 },
   swap: { minutes: 10 },
   discard: { minutes: 720 },
+  'discard-database': { minutes: 720 },
   save: { minutes: 720, writes: true },
   test: { minutes: 720, writes: true },
   fetch: { minutes: 720, writes: true },

@@ -25,6 +25,7 @@ const repeatable: unknown[] = [
   'describe',
   'compare-secrets',
   'discard',
+  'discard-database',
   'rehearse',
   'survey',
   'run-at',

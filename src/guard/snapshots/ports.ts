@@ -11,6 +11,7 @@
  * - saved-instance.ts: what every save reads and checks of the instance
  * - excluded.ts, linked-files.ts: the files that a snapshot lacks
  * - aside.ts, known-aside.ts: restored and replaced state directories, and what the host knows of each
+ * - discard-database.ts: deletes a database of a removed service
  */
 
 import type { Disk } from '../../base/files.ts';

@@ -154,8 +154,10 @@ const usesData: HostRequest['verb'][] = [
 export const mayMeetSwap = (deps: ServiceGuardDeps, { verb }: HostRequest): boolean =>
   deps.unit.snapshots !== undefined && usesData.includes(verb);
 
-/** Throws ClusterError 'unavailable' while one of these tasks runs. */
+/** Throws ClusterError 'unavailable' while one of these tasks runs, or a database is being deleted. */
 export async function requireNoRestore(deps: ServiceGuardDeps, kinds = ['swap']): Promise<void> {
+  if ((await runningTasks(deps, ['discard-database'])).length > 0)
+    throw new ClusterError('unavailable', `this host is deleting a database of ${deps.service}`, { next: 'try again' });
   if ((await runningTasks(deps, kinds)).length === 0) return;
   const next = 'try again when the restore has ended';
   throw new ClusterError('unavailable', `${deps.service} is being restored on this host`, { next });

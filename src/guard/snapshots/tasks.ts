@@ -17,6 +17,7 @@ import { dropLeftoverSlot, roundsTasks, thinningOf } from '../rounds/tasks.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { createState, discardAside, swap } from './aside.ts';
 import { rehearse } from './copy.ts';
+import { discardDatabase } from './discard-database.ts';
 import { describe, fetch } from './fetch.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
 import { requireNoLinkedFiles } from './linked-files.ts';
@@ -106,6 +107,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   fetch,
   'compare-secrets': compareSecrets,
   'run-at': runAt,
+  'discard-database': discardDatabase,
   rehearse,
   ...moveTasks,
   ...localTasks,

@@ -147,6 +147,7 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   }),
   swap: z.object({ path: sentence.nullable() }),
   discard: z.strictObject({}),
+  'discard-database': z.object({ path: sentence.nullable() }),
   'start-rounds': z.strictObject({}),
   'end-rounds': z.strictObject({}),
   survey,

@@ -98,6 +98,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   },
   swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag), unstarted },
   discard: { aside: isRunId },
+  'discard-database': { kind: oneOf('postgres', 'redis') },
   rehearse: { release: isBuildHash, secrets: isRevision, domains: listOf(2 * domainsMax, isDomain) },
   survey: { salt: isRunId },
   send: { ...ofPass, to: isNodeId },

@@ -3,6 +3,7 @@
 import { ClusterError } from '../../../errors.ts';
 import { refuseStaleEpoch } from '../../../guard/epoch.ts';
 import { findHolders } from '../../../guard/service/data/passwords.ts';
+import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
 import { filesOf } from '../health/monitor.ts';
 import { filterPublished } from '../releases/published-files.ts';
@@ -17,6 +18,20 @@ export interface SnapshotSupport {
   moves?: Pick<MoveRelay, 'begin'>;
   releases: { awaitRestore?(service: string): void };
 }
+
+/** The leader would take what these create for the remains of a removed service, and delete it with their results. */
+const tasksWithoutInstance: SnapshotTask['does'][] = [
+  'open',
+  'list',
+  'describe',
+  'fetch',
+  'fetch-local',
+  'swap',
+  'survey',
+  'receive',
+  'discard',
+  'discard-database',
+];
 
 export function createUnheldCommands(
   deps: CommandDeps & SnapshotSupport,
@@ -109,8 +124,7 @@ export function createUnheldCommands(
     },
     async startSnapshotTask(service, { epoch, id, task }) {
       await admit(epoch);
-      if (['open', 'list', 'describe', 'fetch', 'fetch-local', 'swap', 'survey', 'receive'].includes(task.does))
-        deps.releases.awaitRestore?.(service);
+      if (tasksWithoutInstance.includes(task.does)) deps.releases.awaitRestore?.(service);
       await host.request(service, { verb: 'start-snapshot-task', id, task });
       if (task.does === 'rehearse') rehearsals.begin(service, id);
       deps.moves?.begin(service, id, task);

@@ -4,7 +4,7 @@ import type { NodeInfo } from '../../../ports/membership.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import type { GatherDeps } from '../../1-gather/gather.ts';
-import { amendDefinition } from '../../5-record/amend-definition.ts';
+import { amendDefinition, amendLeftovers } from '../../5-record/amend-definition.ts';
 import { hasInstance, isOnline, readNodes, summaryOf } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
 import type { ReplacedData } from '../api.ts';
@@ -23,8 +23,8 @@ function amendMoves(
   epoch: number,
   change: (moves: Moves, stored: Definition) => Moves,
 ): Promise<void> {
-  return amendDefinition(deps, service, epoch, (stored) =>
-    stored.move === undefined ? null : { definition: { ...stored, move: change(stored.move, stored) } },
+  return amendLeftovers(deps, service, epoch, (stored) =>
+    stored.move === undefined ? null : { ...stored, move: change(stored.move, stored) },
   );
 }
 

@@ -540,6 +540,17 @@ describe('after the switch', () => {
     expect((await definition())?.move?.copies).toEqual([]);
   });
 
+  it('discards the old copy after the removal of the service', async () => {
+    const { world, data, ask, move, definition } = await setUp();
+    const { id } = await move();
+    await world.clock.pass(60_000);
+    await world.run({ action: 'remove' });
+    expect(data.has(`h2 shop ${id}`)).toBe(true);
+
+    await ask({ action: 'discard' });
+    expect([data.has(`h2 shop ${id}`), (await definition())?.move?.copies]).toEqual([false, []]);
+  });
+
   it('does not start on a discarded copy', async () => {
     const { world, ask, move, plan } = await setUp();
     await world.run({ action: 'stop' });

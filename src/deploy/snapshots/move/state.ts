@@ -113,7 +113,7 @@ export function refuseDuringMove(definition: Moved, own?: string): Refusal[] {
   return [refusal('update-running', null, seen, 'no running move', next)];
 }
 
-/** The copies outlive a removal, so that a later service of that name can discard them. */
+/** The copies outlive a removal, until they are discarded. */
 export function movesAtRemoval(move: Moves | undefined): { move?: Moves } {
   const copies = move?.copies.filter(({ state }) => state !== 'sealed') ?? [];
   return move && copies.length > 0 ? { move: { latest: move.latest, formerHosts: [], copies } } : {};
@@ -158,7 +158,7 @@ export function moveNotes(definition: NonNullable<Moved>, isServing: boolean): s
   return [...failure, ...leftCopyNotes(definition)];
 }
 
-export function leftCopyNotes(definition: Moved, isRemoval = false): string[] {
+export function leftCopyNotes(definition: Moved): string[] {
   const kept = definition?.move?.copies.filter(hasContent) ?? [];
   const places = kept.map(({ nodeId, state, path }) =>
     state === 'partial'
@@ -167,7 +167,5 @@ export function leftCopyNotes(definition: Moved, isRemoval = false): string[] {
   );
   if (places.length === 0) return [];
   const discard = `\`claudecluster snapshots discard ${definition?.name}\` deletes it`;
-  return [
-    `a move has left ${[...new Set(places)].join(' and ')}; ${discard}${isRemoval ? ' only while the service exists' : ''}`,
-  ];
+  return [`a move has left ${[...new Set(places)].join(' and ')}; ${discard}`];
 }

@@ -60,7 +60,15 @@ const awaited = { timeoutMs: 120_000 };
 /** Throws ClusterError 'not-found'. */
 export async function existing({ store }: Pick<RestoreDeps, 'store'>, service: string): Promise<Definition> {
   const definition = unlessRemoved((await readDefinition(store, service)).definition);
-  if (definition !== null) return definition;
+  return definition ?? throwUnknown(service);
+}
+
+/** The cluster remembers a removed service while it has left data on a node. Throws ClusterError 'not-found'. */
+export async function existingOrRemoved({ store }: Pick<RestoreDeps, 'store'>, service: string): Promise<Definition> {
+  return (await readDefinition(store, service)).definition ?? throwUnknown(service);
+}
+
+function throwUnknown(service: string): never {
   const next = '`claudecluster services` lists the services';
   throw new ClusterError('not-found', `there is no service ${service}`, { next });
 }

@@ -1,6 +1,6 @@
 /** The sets of data that restores have replaced: their list, the plan of the return to one, and their deletion. */
 import { ClusterError } from '../../../errors.ts';
-import { amendDefinition } from '../../5-record/amend-definition.ts';
+import { amendLeftovers } from '../../5-record/amend-definition.ts';
 import { isOnline, readMembers, readNodes } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
 import type { ReplacedData, SnapshotRequest, UndoPlan } from '../api.ts';
@@ -8,7 +8,7 @@ import { moveCommand } from '../move/state.ts';
 import { throwFirst, whyUnsupported } from '../rules.ts';
 import { runTask } from '../tasks.ts';
 import { candidatesOf, idsOf } from './choose.ts';
-import { existing, readBlocked } from './gather.ts';
+import { existingOrRemoved, readBlocked } from './gather.ts';
 import { refuseBusy, whyBarred } from './plan-restore.ts';
 import { onlineNode, type RestoreDeps } from './restorer.ts';
 import { type Aside, hasReplacedData, refuseDuringRestore } from './state.ts';
@@ -87,13 +87,13 @@ export async function discard(
   epoch: number,
 ): Promise<{ paths: string[] }> {
   const paths: string[] = [];
-  const all = (await existing(deps, service)).restore?.asides ?? [];
+  const all = (await existingOrRemoved(deps, service)).restore?.asides ?? [];
   const chosen = all.filter((aside) => !hasReplacedData(aside) || (only?.includes(idOf(aside)) ?? true));
   await requireNoMounts(deps, service, chosen);
   for (const aside of chosen) {
     const { id, nodeId, path } = aside;
     const amend = (isDeleted: boolean): Promise<void> =>
-      amendDefinition(deps, service, epoch, (stored) => {
+      amendLeftovers(deps, service, epoch, (stored) => {
         if (!isDeleted) throwFirst(refuseDuringRestore(stored));
         if (stored.restore === undefined) return null;
         // An undo may have put other data into the directory while an earlier one was being deleted.
@@ -102,7 +102,7 @@ export async function discard(
         const asides = stored.restore.asides.flatMap((one): Aside | [] =>
           one.id !== id ? one : isDeleted ? [] : { ...one, undo: undefined, isDiscarded: true },
         );
-        return { definition: { ...stored, restore: { ...stored.restore, asides } } };
+        return { ...stored, restore: { ...stored.restore, asides } };
       });
     if ((await readNodes(deps)).some((node) => node.nodeId === nodeId)) {
       const node = await onlineNode(deps, nodeId);

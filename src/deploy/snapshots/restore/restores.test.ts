@@ -331,6 +331,20 @@ describe('a restore of an existing service', () => {
     await expect(world.control.snapshots({ ...shop, action: 'planUndo', data })).rejects.toThrow('no replaced data');
   });
 
+  it('deletes the replaced data after the removal of the service, which names the command', async () => {
+    const { world, restore, disk } = await setUp({ runs: '2' });
+    const { replaced } = await restore();
+    const removal = { action: 'remove', options: { skipSnapshot: true } } as const;
+    expect((await world.plan(removal)).notes).toContainEqual(expect.stringMatching(/discard shop` deletes it$/));
+    await world.run(removal);
+    expect(await world.control.snapshots({ ...shop, action: 'discard' })).toEqual({ paths: [replaced] });
+    expect([disk.asides.size, await world.control.snapshots({ ...shop, action: 'replacedData' })]).toEqual([
+      0,
+      { all: [] },
+    ]);
+    expect(await world.control.list()).toEqual([]);
+  });
+
   it('deletes no replaced data while some contains a mount, and can still return to it', async () => {
     const { world, restore, undo, disk, h2 } = await setUp({ runs: '2' });
     const { id: first } = await restore();

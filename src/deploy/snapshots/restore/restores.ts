@@ -24,12 +24,13 @@ import { ownEpoch } from '../../builds/builds.ts';
 import { namesOf } from '../../domains/rules.ts';
 import { type Definition, definitionOp, newDefinition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
+import { discardDatabase, listLeftDatabases } from '../left-databases.ts';
 import { discardCopies, listCopies } from '../move/copies.ts';
 import { policyOf } from '../pruning.ts';
 import { throwFirst } from '../rules.ts';
 import { beginRunAt } from '../run-at.ts';
 import { copiedBy } from './copied-data.ts';
-import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
+import { type Described, existing, existingOrRemoved, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
 import { gatherLocalPlan, type LocalPlan } from './local-copy.ts';
 import { secretsSourceOf } from './newest-secrets.ts';
@@ -42,7 +43,16 @@ import { createClusterWatch, resume } from './resume.ts';
 import { awaitedStart, isRestoring, type Restore, type Source } from './state.ts';
 
 type RestoreAction =
-  'runAt' | 'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'replacedData' | 'discard' | 'resume';
+  | 'runAt'
+  | 'planRestore'
+  | 'restore'
+  | 'restoreStatus'
+  | 'planUndo'
+  | 'undo'
+  | 'replacedData'
+  | 'discard'
+  | 'discardDatabase'
+  | 'resume';
 
 export interface LeaderRestores {
   /** They throw ClusterError. */
@@ -105,15 +115,23 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
       undo: (request) => once(request, (epoch) => beginUndo(deps, request, epoch)),
       restoreStatus: ({ service }) => statusOf(service),
       async replacedData({ service }) {
-        const definition = await existing(deps, service);
+        const definition = await existingOrRemoved(deps, service);
+        const databases = await listLeftDatabases(deps, definition);
         const all = [...listReplaced(definition), ...listCopies(definition)];
-        return { all: all.sort((one, two) => (two.at ?? '').localeCompare(one.at ?? '')) };
+        return {
+          all: all.sort((one, two) => (two.at ?? '').localeCompare(one.at ?? '')),
+          ...(databases.length > 0 && { databases }),
+        };
       },
       async discard(request) {
         const epoch = await ownEpoch(deps);
         const { paths } = await discard(deps, request, epoch);
-        const ofMoves = await discardCopies(deps, await existing(deps, request.service), request.only, epoch);
+        const ofMoves = await discardCopies(deps, await existingOrRemoved(deps, request.service), request.only, epoch);
         return { paths: [...paths, ...ofMoves] };
+      },
+      async discardDatabase({ service, id }) {
+        const epoch = await ownEpoch(deps);
+        return { paths: await discardDatabase(deps, await existingOrRemoved(deps, service), id, epoch) };
       },
       resume: async (request) => resume(deps, request, await ownEpoch(deps)).finally(deps.wake),
     },

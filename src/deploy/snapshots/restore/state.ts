@@ -193,7 +193,7 @@ export const restoredHostOf = (
     ? definition.restore?.latest.nodeId
     : undefined;
 
-/** The replaced data outlives a removal, so a later service of that name can return to it or discard it. */
+/** The replaced data outlives a removal, until it is discarded. A later service of that name can return to it. */
 export function keptAtRemoval(restore: Restores | undefined, keepsData: boolean): { restore?: Restores } {
   if (restore === undefined) return {};
   const { latest, asides, copied } = restore;
@@ -263,11 +263,9 @@ export function restoreNotes(definition: NonNullable<Restored>): string[] {
 }
 
 /** A removal leaves these directories on their hosts. */
-export function replacedDataNotes(definition: Restored, isRemoval = false): string[] {
+export function replacedDataNotes(definition: Restored): string[] {
   const kept = definition?.restore?.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
   if (!kept?.length) return [];
   const discard = `\`claudecluster snapshots discard ${definition?.name}\` deletes it`;
-  return [
-    `replaced data is kept in ${kept.join(', ')}; ${discard}${isRemoval ? ' only while the service exists' : ''}`,
-  ];
+  return [`replaced data is kept in ${kept.join(', ')}; ${discard}`];
 }
