@@ -26,7 +26,10 @@ export interface HostOptions {
   tree: string;
   /** Seen in the host as /packages. */
   packages: string;
-  /** If set, claudecluster's state is on a separate disk of this size in MiB, which survives a power cut. */
+  /**
+   * If set, claudecluster's state is on a separate disk of this size in MiB, which survives a power cut. With
+   * `plainDisk`, all of /var is on it, as ext4 without blocks that only root may use.
+   */
   diskMiB?: number | undefined;
   /** Puts /var/lib on this machine's disk, so that images get real overlays. Those of other hosts are copies. */
   plainDisk?: boolean | undefined;
@@ -89,6 +92,12 @@ export function createHost(options: HostOptions): Host {
     // On a server, udev sets this mode.
     writeFileSync(join(root, 'etc/tmpfiles.d/tun.conf'), 'z /dev/net/tun 0666\n');
     if (names !== undefined) writeFileSync(join(root, 'etc/hosts'), names);
+    if (plainDisk && diskMiB !== undefined) {
+      const image = join(at, 'var.img');
+      execFileSync('mke2fs', ['-qt', 'ext4', '-m', '0', '-d', join(root, 'var'), image, `${diskMiB}M`]);
+      execFileSync('mount', ['-o', 'loop', image, join(root, 'var')]);
+      return;
+    }
     if (plainDisk) {
       execFileSync('cp', ['-a', join(root, 'var/lib'), join(at, 'lib')]);
       execFileSync('mount', ['--bind', join(at, 'lib'), join(root, 'var/lib')]);
