@@ -28,6 +28,7 @@ const requests: Record<SnapshotAction, object> = {
   restoreStatus: {},
   replacedData: {},
   discard: {},
+  discardDatabase: { id },
   resume: {},
   planMove: { to: 'n2' },
   move: { id, to: 'n2' },
