@@ -5,13 +5,14 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line, span } from '../../client/render/text.ts';
 import { refusalLines } from '../../client/render/update-plan.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { follow, type Scope, type SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import type { PasswordRequest, PasswordState } from '../../deploy/passwords/api.ts';
 import { oldPasswordsText } from '../../deploy/passwords/text.ts';
 import type { DeployPlan } from '../../deploy/service-api.ts';
 import { type CliCommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService } from '../services/change.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';
-import { commandsIn, confirm, follow, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import { commandsIn, confirm, inScope, showing } from '../snapshots/calls.ts';
 
 /** The host completes the change without the client, so a script need not wait for a long run. */
 const waitMs = 600_000;

@@ -9,6 +9,7 @@ import { type Context, printRemark, printResult } from '../../client/context.ts'
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { imageOf } from '../../client/services/partial.ts';
+import { commandOf, type Scope, type SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import type { NodeEndpoint } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { KnownImage } from '../../ports/images.ts';
@@ -22,7 +23,7 @@ import type { OneOffInput } from '../../services/one-off-protocol.ts';
 import { connectDatabase } from '../database/connect.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';
-import { commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import { confirm, inScope, showing } from '../snapshots/calls.ts';
 import { registerRotate } from './database-rotate.ts';
 import { chooseHost } from './run.ts';
 

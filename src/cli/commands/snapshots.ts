@@ -2,6 +2,7 @@
 import { type Context, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
+import { call, commandOf, type Scope, type SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import { snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -9,16 +10,7 @@ import { defaultRoundSettings } from '../../ports/rounds.ts';
 import { defaultRetention } from '../../ports/snapshots.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
-import {
-  call,
-  commandOf,
-  commandsIn,
-  confirm,
-  inScope,
-  type Scope,
-  type SnapshotOptions,
-  showing,
-} from '../snapshots/calls.ts';
+import { commandsIn, confirm, inScope, showing } from '../snapshots/calls.ts';
 import { discard } from '../snapshots/discard.ts';
 import { repositoryOf, restore, showStatus } from '../snapshots/restore.ts';
 import { setup } from '../snapshots/setup.ts';

@@ -7,12 +7,13 @@ import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { openTunnel, type Tunnel } from '../../client/services/database-tunnel.ts';
+import type { Scope, SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { databaseAddress, newPassword } from '../../services/database-access.ts';
 import { tunnelUser } from '../../services/database-tunnel.ts';
 import { applicationName } from '../../services/postgres.ts';
 import { chooseHost } from '../commands/run.ts';
-import { inScope, type Scope, type SnapshotOptions } from '../snapshots/calls.ts';
+import { inScope } from '../snapshots/calls.ts';
 
 export interface ConnectOptions extends SnapshotOptions {
   port: string;

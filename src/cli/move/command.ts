@@ -2,11 +2,12 @@
 import { type Context, jsonLine, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
+import type { Scope, SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import { listText } from '../../client/services/words.ts';
 import type { MoveChoice, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isRunningPhase } from '../../deploy/snapshots/move/state.ts';
 import { ClusterError } from '../../errors.ts';
-import { commandsIn, confirm, inScope, type Scope, type SnapshotOptions } from '../snapshots/calls.ts';
+import { commandsIn, confirm, inScope } from '../snapshots/calls.ts';
 import { abortMove, followMove, installMissing, planMove, readMove, runMove, startMove } from './flow.ts';
 import { dnsText, readDnsChange, reportOf } from './report.ts';
 import { movePlanLines } from './text.ts';

@@ -4,10 +4,11 @@
  */
 import { printLines, printRemark } from '../../client/context.ts';
 import type { Line } from '../../client/render/text.ts';
+import { call, follow, type Scope, start } from '../../client/services/snapshot-calls.ts';
 import type { MoveChoice, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isRunningPhase } from '../../deploy/snapshots/move/state.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { call, follow, mayAsk, type Scope, showing, start } from '../snapshots/calls.ts';
+import { mayAsk, showing } from '../snapshots/calls.ts';
 import { findLogin, installPackages } from '../snapshots/packages.ts';
 import { copiedLines, type Part, partOf, revertedLines, startedLines, stoppedLines, verbOf } from './text.ts';
 

@@ -3,10 +3,11 @@ import { isIP } from 'node:net';
 import { hostAndPort } from '../../base/address.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { type Line, line } from '../../client/render/text.ts';
+import { commandOf, type Scope } from '../../client/services/snapshot-calls.ts';
 import { domainsOf, listText, secondsText } from '../../client/services/words.ts';
 import type { MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isPublic } from '../setup/addresses.ts';
-import { commandOf, commandsIn, type Scope } from '../snapshots/calls.ts';
+import { commandsIn } from '../snapshots/calls.ts';
 
 /** The DNS records that must lead to a node. `addresses` is empty if the cluster knows no public one. */
 export interface DnsChange {

@@ -2,6 +2,7 @@
 import { hostAndPort } from '../../base/address.ts';
 import { type Context, printRemark, withSession } from '../../client/context.ts';
 import type { SavedCluster } from '../../client/saved-clusters.ts';
+import type { SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import { listText } from '../../client/services/words.ts';
 import type { Session } from '../../client/session.ts';
 import { rootAt } from '../../cluster/members/revocations.ts';
@@ -12,7 +13,6 @@ import { chooseAddresses, type Peer, probesOf } from '../setup/addresses.ts';
 import { gapProblems } from '../setup/host-checks.ts';
 import { runProbes } from '../setup/probe.ts';
 import type { Hosts, Problem } from '../setup/survey.ts';
-import type { SnapshotOptions } from '../snapshots/calls.ts';
 import { domainsOn } from './domains.ts';
 import { readHostFiles } from './host-files.ts';
 import type { DnsAnswer } from './resolve-domain.ts';

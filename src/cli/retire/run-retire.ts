@@ -16,12 +16,13 @@ import {
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
+import { commandOf, type SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import type { MoveView } from '../../deploy/snapshots/move/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { movedText, reportOf } from '../move/report.ts';
 import { readSudoPassword } from '../setup/logins.ts';
 import { openHosts } from '../setup/open-hosts.ts';
-import { commandOf, commandsIn, confirm, type SnapshotOptions } from '../snapshots/calls.ts';
+import { commandsIn, confirm } from '../snapshots/calls.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import { type Overrides, planRetirement, type RetirePlan, type Step } from './plan-retirement.ts';
 import { resolveDomain } from './resolve-domain.ts';

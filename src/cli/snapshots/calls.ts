@@ -10,15 +10,6 @@ import { protocol9Needs } from '../../release/service-spec.ts';
 import { isUnknownFieldText } from '../../services/previous-texts.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 
-export {
-  call,
-  commandOf,
-  follow,
-  type Scope,
-  type SnapshotOptions,
-  start,
-} from '../../client/services/snapshot-calls.ts';
-
 export function inScope<T>(
   ctx: Context,
   service: string,

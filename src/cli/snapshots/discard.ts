@@ -4,9 +4,10 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { minuteOf } from '../../client/render/report.ts';
 import { type Line, line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { call, commandOf, type Scope } from '../../client/services/snapshot-calls.ts';
 import type { LeftDatabase, ReplacedData } from '../../deploy/snapshots/api.ts';
 import { engines } from '../../services/databases.ts';
-import { call, commandOf, confirm, type Scope, showing } from './calls.ts';
+import { confirm, showing } from './calls.ts';
 import { findReplaced, replacedTable } from './replaced.ts';
 
 export async function discard(scope: Scope, id: string | undefined, isDryRun = false): Promise<ExitCode> {

@@ -1,10 +1,10 @@
 /** Installs the Debian packages that a restore or a move needs, with the login that `claudecluster setup` has saved. */
 import { type Context, clientConfigFile, printRemark } from '../../client/context.ts';
+import type { Scope } from '../../client/services/snapshot-calls.ts';
 import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { postgres, redis } from '../../services/databases.ts';
-import type { Scope } from './calls.ts';
 
 /** Returns the destination for ssh, if the configuration has one. */
 export async function findLogin({ ctx, options }: Scope, nodeId: string): Promise<string | undefined> {

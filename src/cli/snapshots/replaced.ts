@@ -3,10 +3,10 @@ import { deployCommand } from '../../base/service-names.ts';
 import { minuteOf } from '../../client/render/report.ts';
 import { type Line, line, releaseText, span, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { call, commandOf, type Scope } from '../../client/services/snapshot-calls.ts';
 import { ageText } from '../../client/services/snapshot-text.ts';
 import type { ReplacedData, UndoPlan } from '../../deploy/snapshots/api.ts';
 import { ClusterError } from '../../errors.ts';
-import { call, commandOf, type Scope } from './calls.ts';
 
 const originTexts = { old: 'old copy of a move', partial: 'partial copy of a move' };
 

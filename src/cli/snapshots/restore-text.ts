@@ -4,11 +4,12 @@ import { minuteOf } from '../../client/render/report.ts';
 import { type Line, line, releaseText, span } from '../../client/render/text.ts';
 import { refusalLines } from '../../client/render/update-plan.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { commandOf, type Scope } from '../../client/services/snapshot-calls.ts';
 import { ageText, coverageLines, idText, nounOf, reasonText } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
-import { commandOf, commandsIn, type Scope } from './calls.ts';
+import { commandsIn } from './calls.ts';
 import { bothZonesText, partTexts, utcText } from './moment-text.ts';
 
 export const isRunning = ({ phase }: RestoreView): boolean =>

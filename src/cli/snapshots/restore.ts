@@ -5,25 +5,20 @@ import { type Context, jsonLine, printLines, printRemark, printResult } from '..
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { parseWhen } from '../../client/moment-option.ts';
 import { line } from '../../client/render/text.ts';
+import {
+  call,
+  commandOf,
+  follow,
+  type Scope,
+  type SnapshotOptions,
+  start,
+} from '../../client/services/snapshot-calls.ts';
 import { idText, overlayLines, snapshotsDetail, snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { When } from '../../ports/moments.ts';
-import {
-  call,
-  commandOf,
-  confirm,
-  explainOlderLeader,
-  follow,
-  inScope,
-  mayAsk,
-  type Scope,
-  type SnapshotOptions,
-  sealKeys,
-  showing,
-  start,
-} from './calls.ts';
+import { confirm, explainOlderLeader, inScope, mayAsk, sealKeys, showing } from './calls.ts';
 import { utcText } from './moment-text.ts';
 import { findLogin, installPackages } from './packages.ts';
 import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';

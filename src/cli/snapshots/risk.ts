@@ -1,7 +1,8 @@
 /** What a lost server costs with the settings of a `snapshots setup`. */
+
+import { commandOf, type Scope } from '../../client/services/snapshot-calls.ts';
 import type { SnapshotCalls } from '../../deploy/snapshots/api.ts';
 import { longestGapMs } from '../../services/cron.ts';
-import { commandOf, type Scope } from './calls.ts';
 
 /** The time that a round itself may take, ms. */
 const roundMs = 30_000;

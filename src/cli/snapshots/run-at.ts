@@ -1,8 +1,9 @@
 /** The part of `run --at` that precedes its command. */
 import { printRemark } from '../../client/context.ts';
+import { call, follow, type Scope } from '../../client/services/snapshot-calls.ts';
 import type { When } from '../../ports/moments.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
-import { call, explainOlderLeader, follow, type Scope, showing } from './calls.ts';
+import { explainOlderLeader, showing } from './calls.ts';
 import { bothZonesText, partTexts } from './moment-text.ts';
 
 export interface PreparedCopy {

@@ -5,6 +5,7 @@ import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { call, commandOf, type Scope, type SnapshotOptions } from '../../client/services/snapshot-calls.ts';
 import { coverageLines, idText, policyText } from '../../client/services/snapshot-text.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
 import { type RepositoryAccess, roundLimits, type SnapshotCalls } from '../../deploy/snapshots/api.ts';
@@ -17,17 +18,7 @@ import { protocol9Needs } from '../../release/service-spec.ts';
 import { cronProblem } from '../../services/cron.ts';
 import { isUnknownFieldText } from '../../services/previous-texts.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
-import {
-  call,
-  commandOf,
-  confirm,
-  inScope,
-  mayAsk,
-  type Scope,
-  type SnapshotOptions,
-  sealKeys,
-  showing,
-} from './calls.ts';
+import { confirm, inScope, mayAsk, sealKeys, showing } from './calls.ts';
 import { isBucket, parseRepository } from './repository.ts';
 import { createRestoreFile, newPassword, pathOf, readRestoreFile } from './restore-file.ts';
 import { describeRisk } from './risk.ts';

@@ -1,8 +1,8 @@
 /** `snapshots save` and `snapshots test`: start a task on each host, and wait for the results. */
 import { printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import type { Scope } from '../../client/services/snapshot-calls.ts';
 import { type Does, followTasks, startTasks, type Task, taskLines } from '../../client/services/snapshot-tasks.ts';
-import type { Scope } from './calls.ts';
 
 export const runTasks = async (scope: Scope, does: Does): Promise<ExitCode> =>
   reportTasks(scope, does, await awaitTasks(scope, does, scope.ctx.interrupts));
