@@ -379,7 +379,12 @@ export const jobOutput = schedule.extend({
 export const logsInput = z.strictObject({
   service,
   node: z.string().min(1).max(200).optional().describe('only this host. Default: all'),
-  process: z.string().min(1).max(200).optional().describe('only this process, or one replica such as worker.2'),
+  process: z
+    .string()
+    .min(1)
+    .max(200)
+    .optional()
+    .describe('only this process, one replica such as worker.2, or postgres or redis'),
   job: z.string().min(1).max(200).optional().describe('only the runs of this schedule'),
   requests: z
     .boolean()

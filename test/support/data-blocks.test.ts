@@ -5,7 +5,7 @@ import { allPages, blocksOf, type GuideBlock, readDocument, repositoryPaths } fr
 
 /** These commands leave data to the application. Any other may change it, so a new one needs a test or a place here. */
 const harmless = [
-  /^claudecluster (deploy|deployments|rollback|restart|stop|start|status|logs|jobs|secrets|maintenance|setup)\b/,
+  /^claudecluster (deploy|deployments|rollback|restart|stop|start|status|logs|top|jobs|secrets|maintenance|setup)\b/,
   /^claudecluster (clusters|operator|domains|notify|nodes|node public-address|services (show|answer|approve))\b/,
   /^claudecluster snapshots (setup|save|test|list|status|resume)\b/,
   // These only open a console.
@@ -13,6 +13,7 @@ const harmless = [
   // These work on the user's machine.
   /^(npm|pnpm|docker save|curl|tail|jq|rm -rf out$|sudo cp local-ca\.pem|sudo update-ca-certificates)/,
   / manage\.py collectstatic /,
+  /^(source|claudecluster completion .*)$/,
 ];
 
 /** These tests have their own way to read the first block below a heading. All others call `guideBlock`. */
