@@ -128,7 +128,7 @@ export class FailingRequests {
 
   /** Returns whether it counts. Some applications answer 500 to a scanner's requests for pages that they do not have. */
   private noteFailure({ status, path }: RequestEntry, page: string, nowMs: number): boolean {
-    const exists = this.worked.has(page) || page === 'GET//' || noAnswer.includes(status);
+    const exists = this.worked.has(page) || page === 'GET /' || noAnswer.includes(status);
     if (!exists && (unsupportedRequest.includes(status) || scannedFor.test(path))) return false;
     const before = this.failed.get(page);
     const firstMs = before && nowMs - before.lastMs < repeatMs ? before.firstMs : nowMs;
