@@ -62,6 +62,8 @@ export interface Started {
 }
 
 const lastOutputMs = 1_000;
+/** PostgreSQL logs a statement that has failed, such as a CREATE ROLE without the right to it. */
+const passwordInSql = /\b(password\s+)E?'(?:[^']|'')*'?/gi;
 
 export function startProgram(argv: string[], { access, env, onLines }: ServerOptions, how: Invocation): Started {
   const [file = '', ...args] = [...how.prefix, ...argv];
@@ -78,7 +80,7 @@ export function startProgram(argv: string[], { access, env, onLines }: ServerOpt
     // After a crash, a busy child of the server may keep the output open for long.
     child.once('exit', () => setTimeout(() => output.destroy(), lastOutputMs).unref());
     return readLines(output, (raw) => {
-      const lines = raw.map(mask);
+      const lines = raw.map((line) => mask(line).replace(passwordInSql, '$1***'));
       evidence = [...evidence, ...lines].slice(-10);
       onLines?.(lines);
     });

@@ -108,8 +108,10 @@ longer(
     for (const role of ['analyst', 'without_password'])
       await expect(psql(url.replace('app', role))).rejects.toThrow('password authentication failed');
     await expect(psql(asSuperuser(url))).rejects.toThrow('rejects connection');
+    await expect(psql(url, "CREATE ROLE ann LOGIN password E'it''s-secret'")).rejects.toThrow('CREATE ROLE');
     await server.stop();
     await expect(psql(url)).rejects.toThrow('closed the connection');
-    expect(log.join()).not.toMatch(new RegExp(`SCRAM-SHA-256\\$|${access.password}`));
+    expect(log.join()).not.toMatch(new RegExp(`SCRAM-SHA-256\\$|${access.password}|s-secret`));
+    expect(log.join()).toContain('CREATE ROLE ann LOGIN password ***');
   },
 );
