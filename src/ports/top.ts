@@ -72,6 +72,7 @@ export interface PageLoad extends RequestLoad {
 
 export interface QueryLoad {
   query: string;
+  /** 0 in the row with the time that no finished query accounts for. */
   calls: number;
   meanMs: number;
   timePercent: number;
@@ -103,6 +104,8 @@ export interface TopDetails {
   locks: (HeldLock & { nodeId: string })[];
   /** The queries that have been running for more than a second. */
   running: (QuerySession & { nodeId: string })[];
+  /** The databases that have nearly used up their connections. */
+  connections: { nodeId: string; used: number; max: number }[];
   /** Why a host has no queries. */
   problems: { nodeId: string; why: string }[];
 }

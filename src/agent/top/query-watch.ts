@@ -79,7 +79,7 @@ export class QueryWatch {
     try {
       const { queries, ...now } = await this.sample(service);
       const sum = sumQueries([this.ofStep.get(service) ?? [], queries ?? []].flat());
-      if (sum !== undefined && sum.slowest.length > 0) this.ofStep.set(service, sum);
+      if (sum !== undefined && sum.totalMs + sum.activeMs > 0) this.ofStep.set(service, sum);
       return now;
     } catch (thrown) {
       const { message, detail } = asClusterError(thrown);

@@ -58,14 +58,16 @@ export function createMachine(readWaits?: () => MachineCounters['waitedMs']): Ma
   };
 }
 
-/** As `df` counts. Returns undefined if no disk responds. */
+/** Of its bytes or its inodes, as `df` counts. Returns undefined if no disk responds. */
 export async function fullestDiskPercent({
   layout,
   space,
 }: Pick<DiskHost, 'layout' | 'space'>): Promise<number | undefined> {
   const disks = orElse(() => fileSystemsOf(readMounts(layout.mountTable), watchedPaths(layout)), []);
   const spaces = await Promise.all(disks.map(({ path }) => space(path).catch(() => null)));
-  const shares = spaces.flatMap((one) => (one?.bytes.used ? one.bytes.used / (one.bytes.used + one.bytes.free) : []));
+  const shares = spaces
+    .flatMap((one) => (one ? [one.bytes, one.inodes] : []))
+    .flatMap(({ used, free }) => (used > 0 ? used / (used + free) : []));
   return shares.length === 0 ? undefined : 100 * Math.max(...shares);
 }
 

@@ -25,7 +25,11 @@ function setUp() {
   };
   const sampleQueries = vi.fn(async (): Promise<QuerySample> => {
     const slowest = [{ query: 'TABLE items', calls: 2, totalMs: 500 }];
-    return { locks: [], running: [], queries: { fromMs: Date.parse(clock.wallIso()), totalMs: 500, slowest } };
+    return {
+      locks: [],
+      running: [],
+      queries: { fromMs: Date.parse(clock.wallIso()), totalMs: 500, activeMs: 500, slowest },
+    };
   });
   const logger = { warn: vi.fn() };
   let top: TopRecorder;

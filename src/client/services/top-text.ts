@@ -43,8 +43,8 @@ export const pageColumns: TextColumns<TopDetails['pages'][number]> = {
 
 /** The text comes last, so that a long one can run on. */
 export const queryColumns: TextColumns<TopDetails['queries'][number]> = {
-  Calls: ({ calls }) => count(calls),
-  Mean: ({ meanMs }) => time(meanMs),
+  Calls: ({ calls }) => (calls === 0 ? '-' : count(calls)),
+  Mean: ({ calls, meanMs }) => (calls === 0 ? '-' : time(meanMs)),
   Time: ({ timePercent }) => share(timePercent),
   Query: ({ query }) => query,
 };
@@ -91,6 +91,9 @@ export const topRemarks = ({ details, silent }: TopView): string[] => [
   ...(details?.queriesFrom
     ? [`The database was quiet, so its queries count from ${minuteOf(details.queriesFrom)} UTC.`]
     : []),
+  ...(details?.connections ?? []).map(
+    ({ nodeId, used, max }) => `The database on ${nodeId} has ${used} of ${max} connections in use.`,
+  ),
   ...(details?.problems ?? []).map(({ nodeId, why }) => `No recent queries from ${nodeId}: ${why}.`),
   ...silent.map(({ nodeId, why }) => `No figures from ${nodeId}: ${why}.`),
 ];
@@ -122,8 +125,10 @@ function lockLines(lock: TopDetails['locks'][number], service: string, view: Top
   ];
 }
 
-function detailLines(view: TopView, service: string): Line[] {
+function detailLines(view: TopView, service: string | undefined): Line[] {
   const { details } = view;
+  const busiest = view.services[0]?.service ?? 'NAME';
+  if (service === undefined) return [[], line(`For pages, queries and locks: claudecluster top ${busiest}`, 'dim')];
   if (details === undefined) return [[], line('Pages and queries need the right to read logs.', 'dim')];
   const pages = notableRows(details.pages).map((one) => ({ ...one, page: shorten(one.page, 70) }));
   return [
@@ -145,7 +150,7 @@ export function topLines(view: TopView, service: string | undefined): Line[] {
     ...hosts.map((host) => [span(host.nodeId.padEnd(nameWidth + 2), 'bold'), span(hostText(host))]),
     ...(service === undefined ? tableOf(view.services, serviceColumns) : tableOf(view.processes, processColumns(view))),
     ...tableOf(notableOthers(view, service), processColumns(view, true)),
-    ...(service === undefined || hosts.length === 0 ? [] : detailLines(view, service)),
+    ...(hosts.length === 0 ? [] : detailLines(view, service)),
     ...(remarks.length === 0 ? [] : [[], ...remarks]),
   ];
 }

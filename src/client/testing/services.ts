@@ -195,6 +195,7 @@ export function fakeTopView(change: Partial<TopView> = {}): TopView {
         },
       ],
       running: [],
+      connections: [],
       problems: [],
     },
     series: Array.from({ length: 60 }, (_, at) => ({ cores: at < 50 ? 0.2 : 1.86, memoryBytes: 428e6 })),

@@ -26,6 +26,12 @@ const answerOf = (shopCores: number, { withDetails }: TopQuery): HostTop => ({
   },
   ...(withDetails && {
     details: {
+      queries: {
+        fromMs: 0,
+        totalMs: 1_000,
+        activeMs: 4_000,
+        slowest: [{ query: 'TABLE a', calls: 4, totalMs: 1_000 }],
+      },
       pages: [
         { page: 'GET /', ...timed },
         { page: 'GET /export', ...hung },
@@ -79,6 +85,10 @@ it("top of one service has each host's processes, its neighbours, and the pages 
     ],
     others: [{ service: 'blog' }, { service: 'blog' }],
     details: {
+      queries: [
+        { calls: 0, timePercent: 75 },
+        { query: 'TABLE a', calls: 8, meanMs: 250, timePercent: 25 },
+      ],
       pages: [
         { page: 'GET /export', p95Ms: 140_000, timePercent: 100 },
         { page: 'GET /', requests: 20, failures: 2 },

@@ -9,6 +9,7 @@ import {
   type HostLoad,
   type Load,
   type ProcessLoad,
+  type QueryLoad,
   type RequestLoad,
   type ServiceLoad,
   type TopDetails,
@@ -18,11 +19,11 @@ import {
 } from '../../ports/top.ts';
 import { responseBoundsMs } from '../../ports/traffic.ts';
 import { quantileMs } from '../../services/counts.ts';
-import type { HostFigures, HostTop, Timed, TopQuery, Use } from '../../services/messages/top.ts';
+import type { HostFigures, HostTop, RecordedQueries, Timed, TopQuery, Use } from '../../services/messages/top.ts';
 import { minuteMs, minutesKept } from '../../services/messages/traffic.ts';
 import { querySampleMs } from '../../services/service-host.ts';
 import { sumDetails } from '../../services/top/details.ts';
-import { mergeRows, sumTimed } from '../../services/top/sums.ts';
+import { mergeRows, slowestFirst, sumTimed } from '../../services/top/sums.ts';
 import { isOnline, readMembers } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { isHostOf, type TrafficDeps } from './traffic.ts';
@@ -34,6 +35,9 @@ type Answer = HostTop & { nodeId: string; figures: HostFigures };
 const hostTimeoutMs = querySampleMs + 10_000;
 const concurrency = 128;
 const othersMax = 5;
+const notableRestMs = 1_000;
+const restOfQueries =
+  "(planning, commits, maintenance, and queries that failed or timed out, which the database's log has)";
 
 /** Throws ClusterError 'usage' for a period that no host keeps. @param now ISO 8601 */
 export function agesOf({ since, until }: TopRequest, now: string): Pick<TopQuery, 'sinceMs' | 'untilMs'> {
@@ -152,20 +156,30 @@ function servicesOf(answers: Answer[]): ServiceLoad[] {
   );
 }
 
+/** Without the last row, a query that always times out would leave the blame to the others. */
+function queriesOf({ slowest, totalMs, activeMs }: RecordedQueries): QueryLoad[] {
+  const restMs = activeMs - totalMs >= notableRestMs ? activeMs - totalMs : 0;
+  const rest = restMs === 0 ? [] : [{ query: restOfQueries, calls: 0, totalMs: restMs }];
+  return slowestFirst([...slowest, ...rest]).map((one) => ({
+    query: one.query,
+    calls: one.calls,
+    meanMs: one.calls === 0 ? 0 : rounded(one.totalMs / one.calls, 2),
+    timePercent: percent(one.totalMs, totalMs + restMs),
+  }));
+}
+
 function detailsOf(answers: Answer[], fromMs: number): TopDetails {
   const { pages, queries } = sumDetails(answers.flatMap(({ details }) => details ?? []));
   const pagesMs = sumBy(pages, ({ totalMs }) => totalMs);
   return {
     pages: pages.map((one) => ({ page: one.page, ...requestsOf(one), timePercent: percent(one.totalMs, pagesMs) })),
-    queries: (queries?.slowest ?? []).map(({ query, calls, totalMs }) => ({
-      query,
-      calls,
-      meanMs: rounded(totalMs / Math.max(calls, 1), 2),
-      timePercent: percent(totalMs, queries?.totalMs ?? 0),
-    })),
+    queries: queries === undefined ? [] : queriesOf(queries),
     ...(queries && queries.fromMs < fromMs - minuteMs && { queriesFrom: iso(queries.fromMs) }),
     locks: answers.flatMap(({ nodeId, database }) => database?.locks.map((one) => ({ nodeId, ...one })) ?? []),
     running: answers.flatMap(({ nodeId, database }) => database?.running.map((one) => ({ nodeId, ...one })) ?? []),
+    connections: answers.flatMap(({ nodeId, database }) =>
+      database?.connections ? { nodeId, ...database.connections } : [],
+    ),
     problems: answers.flatMap(({ nodeId, database }) => (database?.problem ? { nodeId, why: database.problem } : [])),
   };
 }

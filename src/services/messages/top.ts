@@ -53,6 +53,8 @@ const recordedQueries = z.object({
   fromMs: wallMs,
   /** Also of those that `slowest` leaves out. */
   totalMs: figure,
+  /** Of all statements. pg_stat_statements lacks their planning, and those that have failed or timed out. */
+  activeMs: figure,
   slowest: z.array(z.object({ query, calls: figure, totalMs: figure })).max(rowsMax.queries),
 });
 export type RecordedQueries = z.infer<typeof recordedQueries>;
@@ -71,6 +73,8 @@ const waiting = z.array(z.object({ query, sessions: figure, longestMs: figure })
 const databaseNow = z.object({
   locks: z.array(z.object({ blocker: session, waiting })).max(rowsMax.sessions),
   running: z.array(session).max(rowsMax.sessions),
+  /** Only if they are nearly used up. */
+  connections: z.object({ used: figure, max: figure }).exactOptional(),
   /** Why there are no recorded queries. */
   problem: clipped(400).exactOptional(),
 });

@@ -21,6 +21,12 @@ it('many siblings become one page, and a slow one among them keeps its name', ()
   ]);
 });
 
+it('a slow page keeps its name beside a scanner, also if another page takes most of the time', () => {
+  const scanned = sumPages(many(2_000, (word) => `GET /${word}`, 5));
+  const rows = [...scanned, row('GET /stock', 90_000), row('GET /report', 1_000), row('GET /about', 6)];
+  expect(pagesOf(rows).map(([page]) => page)).toEqual(['GET /stock', 'GET /*', 'GET /report']);
+});
+
 it("an application's few pages keep their names", () => {
   expect(pagesOf(many(15, (word) => `GET /admin/${word}`, 10))).toHaveLength(15);
 });

@@ -13,6 +13,8 @@ export const otherPages = '(other pages)';
 
 /** A family needs this many small members. One is small if it has at most this many times less time than all. */
 const familySize = 20;
+/** A member whose responses take this long, and this many times as long as is usual in its family, is not small. */
+const slow = { leastMs: 100, factor: 5 };
 const depths = [6, 5, 4, 3, 2, 1];
 
 /** The ways to widen a page, the most specific first. Part 0 is the method. */
@@ -23,13 +25,19 @@ const widenings: ((parts: string[]) => string[] | null)[] = [
 
 const oneRow = (page: string, rows: readonly PageUse[]): PageUse => ({ page, ...sumTimed(rows) });
 
+const meanMsOf = ({ totalMs, requests }: PageUse): number => totalMs / Math.max(requests, 1);
+
 function foldFamily(pattern: string, family: PageUse[]): PageUse[] {
-  const smallMs = sumBy(family, ({ totalMs }) => totalMs) / familySize;
-  const isFolded = ({ page, totalMs }: PageUse): boolean => page === pattern || totalMs <= smallMs;
-  const small = family.filter(isFolded);
   // An earlier sum may have shown that the part is variable.
-  const isKnown = !pattern.endsWith('**') && family.some(({ page }) => page === pattern);
-  if (small.length < familySize && !isKnown) return family;
+  const known = pattern.endsWith('**') ? undefined : family.find(({ page }) => page === pattern);
+  const meansMs = family.map(meanMsOf).sort((one, other) => one - other);
+  const usualMs = known === undefined ? (meansMs[meansMs.length >> 1] ?? 0) : meanMsOf(known);
+  const slowMs = Math.max(slow.leastMs, slow.factor * usualMs);
+  const smallMs = sumBy(family, ({ totalMs }) => totalMs) / familySize;
+  const isFolded = (one: PageUse): boolean =>
+    one.page === pattern || (one.totalMs <= smallMs && meanMsOf(one) < slowMs);
+  const small = family.filter(isFolded);
+  if (small.length < familySize && known === undefined) return family;
   return [oneRow(pattern, small), ...family.filter((one) => !isFolded(one))];
 }
 

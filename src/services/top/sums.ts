@@ -73,6 +73,7 @@ export function sumQueries(all: readonly RecordedQueries[]): RecordedQueries | u
   return {
     fromMs: Math.min(...all.map(({ fromMs }) => fromMs)),
     totalMs: sumBy(all, ({ totalMs }) => totalMs),
+    activeMs: sumBy(all, ({ activeMs }) => activeMs),
     slowest: slowestFirst(merged).slice(0, rowsMax.queries),
   };
 }

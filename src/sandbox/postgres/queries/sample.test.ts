@@ -18,6 +18,7 @@ const psql = (input: string, user = 'app'): string =>
     input,
     env: clientVariables(state, user),
     encoding: 'utf8',
+    stdio: 'pipe',
   }).trim();
 
 function openSession(sql: string) {
@@ -51,8 +52,19 @@ it("a sample has the queries since the last one, and leaves the user's statistic
   expect(psql("SELECT calls FROM pg_stat_statements WHERE query ~ 'FROM carts'", 'postgres')).toBe('5');
 
   psql('SELECT pg_stat_statements_reset()', 'postgres');
+  count(8);
+  expect(await calls()).toEqual([[counted, 8]]);
+
+  psql("SELECT pg_stat_statements_reset(0, 0, queryid) FROM pg_stat_statements WHERE query ~ 'FROM carts'", 'postgres');
   count(1);
   expect(await calls()).toEqual([[counted, 1]]);
+});
+
+it('the time of a query that has timed out counts as active, although it has no entry', slowly, async () => {
+  await sample();
+  expect(() => psql("SET statement_timeout = '300ms'; SELECT pg_sleep(60)")).toThrow('statement timeout');
+  const timedOut = async () => ((await sample()).queries?.activeMs ?? 0) >= 300;
+  await waitFor('the statistics of the session', timedOut, patiently);
 });
 
 it('a sample names the session at the head of a queue, without the values of any query', slowly, async () => {

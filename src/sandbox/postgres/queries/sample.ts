@@ -15,19 +15,22 @@ import { msSince, waitingBehind } from '../locks.ts';
 import { type Obstacle, whyUnrecorded, withStatistics } from './recorded.ts';
 import { shownQuery } from './shown-query.ts';
 
-export interface Session extends QuerySession {
+interface Session extends QuerySession {
   statementMs: number;
   blockedBy: number[];
 }
 
 interface Statistics {
   resetAtMs: number;
+  /** Since the server's own statistics began. */
+  activeMs: number;
   counters: unknown[];
   totalMs: number;
   slowest: RecordedQueries['slowest'];
 }
 
 const longMs = 1_000;
+const crowdedShare = 0.9;
 /** Without a previous sample, older counters would all count for this minute. */
 const firstSampleMs = 3_600_000;
 
@@ -39,27 +42,34 @@ const unnoticed = `SET pg_stat_statements.track = none;
   SET log_min_duration_statement = -1;
   SET log_statement = none;\n`;
 
-const sessionsQuery = `SELECT coalesce(json_agg(found), '[]') FROM (
-  SELECT pid, coalesce(state, backend_type) AS state, query,
+const sessionsQuery = `SELECT json_build_object(
+  'sessions', coalesce(json_agg(found), '[]'),
+  'used', count(*) FILTER (WHERE backend_type = 'client backend'),
+  'max', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+) FROM (
+  SELECT pid, coalesce(state, backend_type) AS state, query, backend_type,
     ${msSince('coalesce(xact_start, query_start, backend_start)')} AS "forMs",
     CASE WHEN state = 'active' AND backend_type = 'client backend' THEN ${msSince('query_start')} ELSE 0 END AS "statementMs",
     CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS "blockedBy"
   FROM pg_stat_activity WHERE pid <> pg_backend_pid() ORDER BY "forMs" DESC) found`;
 
-/** An entry with fewer calls than before was reset or evicted since, so all of them are new. */
-const statisticsQuery = (before: unknown[]): string => `
-  WITH now AS (
+/** All calls of an entry are new if it was reset or evicted since: then it has less than before, or all were reset. */
+const statisticsQuery = (before: unknown[], resetAtMs: number): string => `
+  WITH reset AS (
+    SELECT floor(1000 * extract(epoch FROM stats_reset)) AS ms FROM :home.pg_stat_statements_info
+  ), now AS (
     SELECT dbid || ' ' || queryid AS id, sum(calls) AS calls, round(sum(total_exec_time)::numeric, 3) AS ms, min(query) AS query
     FROM :home.pg_stat_statements(true)
     WHERE userid <> '${superuser}'::regrole AND toplevel AND queryid IS NOT NULL GROUP BY 1
   ), added AS (
     SELECT left(coalesce(query, ''), 20000) AS query, now.calls - coalesce(before.calls, 0) AS calls,
-      greatest(0, now.ms - coalesce(before.ms, 0)) AS "totalMs"
+      now.ms - coalesce(before.ms, 0) AS "totalMs"
     FROM now LEFT JOIN json_to_recordset(${literal(JSON.stringify(before))}) AS before (id text, calls numeric, ms numeric)
-      ON before.id = now.id AND before.calls <= now.calls
+      ON before.id = now.id AND before.calls <= now.calls AND before.ms <= now.ms AND (TABLE reset) = ${resetAtMs}
   )
   SELECT json_build_object(
-    'resetAtMs', (SELECT floor(1000 * extract(epoch FROM stats_reset)) FROM :home.pg_stat_statements_info),
+    'resetAtMs', (TABLE reset),
+    'activeMs', (SELECT coalesce(round(sum(active_time)), 0) FROM pg_stat_database WHERE datname !~ '^(template1|postgres)$'),
     'counters', (SELECT coalesce(json_agg(json_build_object('id', id, 'calls', calls, 'ms', ms)), '[]') FROM now),
     'totalMs', (SELECT coalesce(sum("totalMs"), 0) FROM added),
     'slowest', (SELECT coalesce(json_agg(one), '[]') FROM (
@@ -80,7 +90,7 @@ const describe = ({ pid, state, forMs, query }: Session): QuerySession => ({
 });
 
 /** Pure. @param sessions the oldest first */
-export function judgeSessions(sessions: Session[]): Pick<QuerySample, 'locks' | 'running'> {
+function judgeSessions(sessions: Session[]): Pick<QuerySample, 'locks' | 'running'> {
   const waiting = sessions.filter(({ blockedBy }) => blockedBy.length > 0);
   const free = sessions.filter(({ blockedBy }) => blockedBy.length === 0);
   // pg_blocking_pids gives a prepared transaction the pid 0.
@@ -104,24 +114,34 @@ export function judgeSessions(sessions: Session[]): Pick<QuerySample, 'locks' | 
 async function readAdded(state: string, server: Client): Promise<Pick<QuerySample, 'queries' | 'problem'>> {
   const unrecorded = await whyUnrecorded(state, server);
   if (unrecorded !== null) return { problem: problems[unrecorded] };
-  const { atMs, counters: before } = readFields(countersFile(state));
+  const before = readFields(countersFile(state));
   const nowMs = Date.now();
-  const script = unnoticed + withStatistics(statisticsQuery(Array.isArray(before) ? before : []));
-  const { resetAtMs, counters, totalMs, slowest }: Statistics = JSON.parse(await server.sql(script));
+  const query = statisticsQuery(
+    Array.isArray(before.counters) ? before.counters : [],
+    isCount(before.resetAtMs) ? before.resetAtMs : 0,
+  );
+  const { totalMs, slowest, ...now }: Statistics = JSON.parse(await server.sql(unnoticed + withStatistics(query)));
   // If this fails, the next sample has these queries too, so this one must not.
-  writeJsonAtomic(countersFile(state), { v: 1, atMs: nowMs, counters }, createDisk());
-  if (!isCount(atMs) && nowMs - resetAtMs > firstSampleMs) return {};
-  const fromMs = isCount(atMs) ? atMs : resetAtMs;
-  return { queries: { fromMs, totalMs, slowest: slowest.map((one) => ({ ...one, query: shownQuery(one.query) })) } };
+  writeJsonAtomic(countersFile(state), { v: 1, atMs: nowMs, ...now }, createDisk());
+  if (!isCount(before.atMs) && nowMs - now.resetAtMs > firstSampleMs) return {};
+  return {
+    queries: {
+      fromMs: isCount(before.atMs) ? before.atMs : now.resetAtMs,
+      totalMs,
+      activeMs: isCount(before.activeMs) ? Math.max(0, now.activeMs - before.activeMs) : totalMs,
+      slowest: slowest.map((one) => ({ ...one, query: shownQuery(one.query) })),
+    },
+  };
 }
 
 /** Throws ClusterError if the database does not answer. Run one at a time. */
 export async function sampleQueries(state: string): Promise<QuerySample> {
   const server = createClient(state, AbortSignal.timeout(querySampleMs));
-  const [sessions, added] = await Promise.all([
+  const [activity, added] = await Promise.all([
     server.sql(unnoticed + sessionsQuery),
     // The locks matter most when the statistics cannot be read.
     readAdded(state, server).catch((thrown: unknown) => ({ problem: asClusterError(thrown).message })),
   ]);
-  return { ...judgeSessions(JSON.parse(sessions)), ...added };
+  const { sessions, used, max }: { sessions: Session[]; used: number; max: number } = JSON.parse(activity);
+  return { ...judgeSessions(sessions), ...(used >= crowdedShare * max && { connections: { used, max } }), ...added };
 }
