@@ -3,6 +3,7 @@
 const status = 'to see the processes of a service: claudecluster services show NAME';
 const scale = 'to scale, set `count` of a process or `hosts` in claudecluster.yaml, and run: claudecluster deploy';
 const resize = 'to limit its memory, set `limits.memory` in claudecluster.yaml, and run: claudecluster deploy';
+const slow = 'to see slow queries and locks: claudecluster top NAME';
 const psql = 'to open its database: claudecluster run NAME -- psql (for an image, add --outside before --)';
 
 /** A command that is not listed gets the hint of its topic: `pg:backups:url` that of `pg:backups`. */
@@ -25,6 +26,9 @@ const hints = new Map(
     psql,
     pg: 'claudecluster database --help',
     'pg:psql': psql,
+    'pg:outliers': slow,
+    'pg:locks': slow,
+    'pg:credentials:rotate': 'claudecluster database rotate NAME',
     'pg:backups': 'claudecluster snapshots list NAME',
     'pg:backups:capture': 'claudecluster snapshots save NAME',
     'pg:backups:restore':
