@@ -17,8 +17,12 @@ import { tempDir } from '../support/temp.ts';
 
 const chosen = vi.hoisted(() => ({ installed: undefined as Programs[] | undefined }));
 vi.mock('../../src/sandbox/postgres/programs.ts', async (original) => {
-  const { programsFor } = await original<typeof import('../../src/sandbox/postgres/programs.ts')>();
-  return { programsFor: (state: string) => programsFor(state, chosen.installed) };
+  const real = await original<typeof import('../../src/sandbox/postgres/programs.ts')>();
+  return {
+    ...real,
+    installedPrograms: () => chosen.installed ?? real.installedPrograms(),
+    programsFor: (state: string) => real.programsFor(state, chosen.installed),
+  };
 });
 
 function programsOf(major: number): Programs {
