@@ -125,7 +125,7 @@ export function systemPlanNotes(input: DeployInput, { action, order, refusals }:
 export function oldPastaNotes(hosts: string[]): string[] {
   if (hosts.length === 0) return [];
   return [
-    `the image's TCP passes through an old pasta on ${nameSome(hosts)}, ${pastaDamage} (docs/guides/images.md#an-old-pasta)`,
+    `the image's TCP passes through an old pasta on ${nameSome(hosts)}, ${pastaDamage} (docs/reference/image-rules.md#an-old-pasta)`,
   ];
 }
 

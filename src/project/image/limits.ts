@@ -1,4 +1,4 @@
-/** Bounds the time and the memory that an image can cost. docs/guides/images.md states these limits. */
+/** Bounds the time and the memory that an image can cost. docs/reference/image-rules.md states these limits. */
 import { ClusterError } from '../../errors.ts';
 import { sizeText } from '../../release/size-limit.ts';
 
