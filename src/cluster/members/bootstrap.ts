@@ -1,6 +1,6 @@
 /**
  * Decides from the files on disk whether and how this node may start its etcd member. Creating a cluster is explicit
- * and happens once, never because a join failed or data is missing (docs/internals/field.md: three clusters of one).
+ * and happens once, never because a join failed or data is missing (docs/internals/safeguards.md).
  * bootstrap-files.ts reads data/bootstrap.json and data/cluster.json.
  */
 import { hostAndPort } from '../../base/address.ts';

@@ -421,7 +421,7 @@ function upgradePathAdvice({ needs, version }: VersionInfo, otherwise: string): 
 const mayBeZero: readonly string[] = ['maxLagEntries', 'canaryMs', 'max', 'stageConcurrency', 'maxFailedWorkers'];
 
 /**
- * Finds inconsistent options before the update begins (docs/internals/field.md: moby #37972).
+ * Finds inconsistent options before the update begins (design/rollouts.md).
  * @param heartbeatMs the cluster's heartbeat interval
  * @returns one refusal for each violated rule, with the calculation
  */
