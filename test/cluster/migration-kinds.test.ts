@@ -110,16 +110,16 @@ describe.each(isShortRun ? ['of this machine', '18'] : ['15', '17', '18'])('Post
     expect(lines.join('\n')).toMatch(/^(SELECT|INSERT|UPDATE|DELETE|MERGE) .*\n {2}WARNING: /);
   });
 
-  it('gives a nullable column its tick although a prepared `SELECT *` must be prepared again, as the guide says', async () => {
+  it('gives a nullable column its tick although a prepared `SELECT *` must be prepared again, as documented', async () => {
     const kind = { kind: 'star', queries: ['SELECT * FROM users'], migration: 'ALTER TABLE users ADD age int' };
     const { queries, after } = await rehearse({ ...kind, breaks: true, verdict: 'tick' });
     expect([queries?.failed, queries?.warned, after.match(/ERROR.*/g)]).toEqual([0, 0, ['ERROR:  0A000']]);
   });
 });
 
-it('the guide names exactly the kinds of migration that only warn, out of at least 30', () => {
-  const guide = readFileSync(new URL('../../docs/guides/migrations.md', import.meta.url), 'utf8');
-  const [, list = ''] = /These kinds only warn:\n\n(.*?)\n\n/s.exec(guide) ?? [];
+it('the manual names exactly the kinds of migration that only warn, out of at least 30', () => {
+  const page = readFileSync(new URL('../../docs/reference/database-rules.md', import.meta.url), 'utf8');
+  const [, list = ''] = /These kinds only warn:\n\n(.*?)\n\n/s.exec(page) ?? [];
   const warning = new Set(migrationKinds.filter(({ verdict }) => verdict === 'warning').map(({ kind }) => `- ${kind}`));
   expect(list.split('\n')).toEqual([...warning]);
   expect(new Set(migrationKinds.map(({ kind }) => kind)).size).toBeGreaterThanOrEqual(30);
