@@ -20,25 +20,11 @@ export const treeOf = (repo) => ({
 });
 
 /**
- * Returns the commit's full name. Throws an Error unless it is HEAD or one of its ancestors.
- * @type {(repo: string, name: string) => string}
+ * Whether the name is that of HEAD or one of its ancestors.
+ * @type {(repo: string, name: string) => boolean}
  */
-function ancestor(repo, name) {
-  const commit = git(repo, 'rev-parse', '--verify', '--end-of-options', `${name}^{commit}`);
-  if (commit !== null && git(repo, 'merge-base', commit, 'HEAD') === commit) return commit;
-  const isShallow = git(repo, 'rev-parse', '--is-shallow-repository') === 'true';
-  const next = isShallow ? 'run git fetch --unshallow' : 'see git log';
-  throw new Error(`${name} is no commit in the history of this clone: ${next}`);
-}
-
-/**
- * Returns `since`, followed by all later commits. Throws an Error if it is not in the history.
- * @type {(repo: string, since: string) => string[]}
- */
-export function commitsSince(repo, since) {
-  const first = ancestor(repo, since);
-  return [first, ...(git(repo, 'rev-list', '--ancestry-path', `${first}..HEAD`)?.split('\n') ?? [])];
-}
+export const isInHistory = (repo, name) =>
+  git(repo, 'merge-base', '--is-ancestor', '--end-of-options', name, 'HEAD') !== null;
 
 /**
  * Returns the files that differ from `since`, also deleted and uncommitted ones. Throws an Error if it is not in the
@@ -46,8 +32,13 @@ export function commitsSince(repo, since) {
  * @type {(repo: string, since: string) => string[]}
  */
 export function filesChangedSince(repo, since) {
+  if (!isInHistory(repo, since)) {
+    const isShallow = git(repo, 'rev-parse', '--is-shallow-repository') === 'true';
+    const next = isShallow ? 'run git fetch --unshallow' : 'see git log';
+    throw new Error(`${since} is no commit in the history of this clone: ${next}`);
+  }
   return [
-    ...namesIn(git(repo, 'diff', '--name-only', '--no-renames', '-z', ancestor(repo, since), '--')),
+    ...namesIn(git(repo, 'diff', '--name-only', '--no-renames', '-z', since, '--')),
     ...namesIn(git(repo, 'ls-files', '--others', '--exclude-standard', '-z')),
   ];
 }
@@ -62,12 +53,3 @@ const shipped = [
 
 /** @param {string} file */
 export const isShipped = (file) => shipped.some((one) => one.test(file)) && !/\.test\.\w+$|\/testing\//.test(file);
-
-/**
- * Returns false for a commit that this clone does not have.
- * @type {(repo: string, commit: string) => boolean}
- */
-export function shipsTheSame(repo, commit) {
-  const changed = git(repo, 'diff', '--name-only', '--no-renames', '-z', commit, 'HEAD', '--');
-  return changed !== null && !namesIn(changed).some(isShipped);
-}

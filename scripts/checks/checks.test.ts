@@ -12,6 +12,7 @@ import { runCi } from './ci.js';
 import { ciPlan, releaseParts, wholeFilesInCi } from './parts.js';
 import { proveRelease } from './release.js';
 import { type Part, root, runPart } from './run-part.js';
+import { coverageOf, unusedWords } from './topics.js';
 
 let dir = '';
 let stopper = new AbortController();
@@ -129,18 +130,17 @@ describe('CI', () => {
 
 describe('the release proof', () => {
   let repo = '';
-  let lastRelease = '';
   let parts: Part[] = [];
+  let clock = () => 0;
   const git = (...args: string[]) => execFileSync('git', args, { cwd: repo, encoding: 'utf8' }).trim();
   const commit = () => {
+    git('add', '.');
     git('-c', 'user.name=Ann', '-c', 'user.email=ann@example.com', 'commit', '-qm.', '--allow-empty', '--no-gpg-sign');
     return git('rev-parse', '--short=8', 'HEAD');
   };
-  const change = (file: string) => {
+  const edit = (file: string, text = 'changed') => {
     mkdirSync(dirname(join(repo, file)), { recursive: true });
-    appendFileSync(join(repo, file), 'changed');
-    git('add', file);
-    commit();
+    appendFileSync(join(repo, file), text);
   };
   const prove = (...args: string[]) =>
     observe((print) =>
@@ -148,24 +148,24 @@ describe('the release proof', () => {
         setup,
         parts,
         repo,
-        lastRelease,
-        dir,
+        logs: dir,
+        nowMs: clock,
         signal: stopper.signal,
         print,
-        progress() {},
+        progress: print,
       }),
     );
   beforeEach(() => {
     repo = tempDir('repo');
     parts = ['lint', 'hosts/a', 'hosts/b'].map((name) => part(name));
+    clock = () => 0;
+    mkdirSync(join(repo, 'test'));
     git('init', '-q');
-    lastRelease = commit();
     commit();
   });
 
-  it('continues after an interruption that has left half a line', async () => {
+  it('continues after an interruption', async () => {
     expect(await interrupted('hosts/a', prove)).toMatchObject({ code: 1, ran: ['lint', 'hosts/a'] });
-    appendFileSync(join(dir, 'results.jsonl'), '\n{"name":"hosts/a","too');
     expect(await prove()).toMatchObject({ code: 0, ran: ['hosts/a', 'hosts/b'] });
     const { text, ran } = await prove();
     expect(ran).toEqual([]);
@@ -173,131 +173,139 @@ describe('the release proof', () => {
     expect(text).not.toContain('FLAKY');
   });
 
-  it('runs a suite or one part, and is not complete without the others', async () => {
-    expect(await prove('hosts')).toMatchObject({ code: 0, ran: ['hosts/a', 'hosts/b'] });
-    const { text, ran } = await prove('hosts/b', '--json');
-    expect(ran).toEqual(['hosts/b']);
-    expect(JSON.parse(text)).toMatchObject({ isProven: false, parts: [{ name: 'hosts/b', state: 'passed' }] });
-  });
-
-  it('accepts the results of earlier commits only with --since, and names each commit', async () => {
+  it('continues in another clone, and names the commit of each part', async () => {
     const first = commit();
     make('fail', 'hosts/a');
     expect((await prove()).code).toBe(1);
     make('fail', '');
-    const fix = commit();
-    const { code, text, ran } = await prove('--since', first);
+    const second = commit();
+    const clone = join(tempDir('clone'), 'repo');
+    git('clone', '-q', '.', clone);
+    repo = clone;
+    const { code, text, ran } = await prove();
     expect({ code, ran }).toEqual({ code: 0, ran: ['hosts/a'] });
-    expect(text).toMatch(new RegExp(`^lint +passed +${first} +0m\\d\\ds.*\nhosts/a +passed +${fix} `, 'm'));
-    expect(await prove('--list')).toMatchObject({ code: 1, ran: [], text: expect.stringMatching(/lint +outdated/) });
-    await expect(prove('--since', 'nothing')).rejects.toThrow('nothing is no commit in the history');
+    expect(text).toMatch(new RegExp(`^lint +passed +${first} +0m\\d\\ds.*\nhosts/a +passed +${second} `, 'm'));
+  });
+
+  it('runs a suite or one part, and is not complete without the others', async () => {
+    expect(await prove('hosts')).toMatchObject({ code: 0, ran: ['hosts/a', 'hosts/b'] });
+    expect((await prove('hosts/b')).ran).toEqual(['hosts/b']);
+    const { code, text } = await prove('hosts/b', 'lint', '--list', '--json');
+    expect(code).toBe(1);
+    expect(JSON.parse(text)).toMatchObject({ isProven: false, parts: [{ state: 'passed' }, { state: 'not run' }] });
+    expect((await prove('hosts/b', '--list')).code).toBe(0);
+  });
+
+  it('takes no pass for a part that has failed since', async () => {
+    await prove();
+    make('fail', 'lint');
+    await prove('lint');
+    expect(await prove('--list')).toMatchObject({ code: 1, text: expect.stringMatching(/^lint +FAILED/m) });
+  });
+
+  it('takes no pass of a commit that is not in the history', async () => {
+    commit();
+    await prove();
+    git('reset', '-q', 'HEAD^');
+    expect((await prove('--list')).text).toMatch(/^lint +outdated .* not in the history/m);
   });
 
   it.each([
     ['README.md', []],
-    ['docs/guides/demo.svg', []],
+    ['docs/guides/move.md', []],
     ['sim/mutants/seeds.json', []],
     ['test/hosts/support/fleet.ts', []],
-    ['src/index.test.ts', []],
+    ['src/deploy/snapshots/save.test.ts', []],
     ['src/cli/testing/fakes.ts', []],
     ['scripts/checks/parts.js', []],
-    ['src/index.ts', ['hosts/a']],
-    ['src/café.ts', ['hosts/a']],
-    ['packaging/files/lib/guard', ['hosts/a']],
-    ['scripts/lib/loader.cjs', ['hosts/a']],
-    ['package-lock.json', ['hosts/a']],
-    ['contrib/examples/site/index.md', ['hosts/a']],
-  ])('after a change of %s, repeats %j of the core despite --since', async (file, ran) => {
-    parts = [part('hosts/a', { need: 'core' }), part('hosts/b')];
-    const first = commit();
+    ['test/hosts/snapshots.test.ts', ['hosts/snapshots']],
+    ['docs/guides/snapshots.md', ['hosts/snapshots']],
+    ['src/deploy/snapshots/save.ts', ['hosts/snapshots', 'apps/go']],
+    ['src/guard/proxy/config.ts', ['cluster/proxy', 'apps/go']],
+    ['src/base/café.ts', ['apps/go']],
+    ['packaging/files/lib/guard', ['apps/go']],
+    ['scripts/lib/loader.cjs', ['apps/go']],
+    ['package-lock.json', ['apps/go']],
+  ])('after a change of %s, repeats %j', async (file, due) => {
+    const withFile = part('hosts/snapshots');
+    withFile.argv.push('test/hosts/snapshots.test.ts');
+    edit('test/hosts/snapshots.test.ts', "guideBlock('snapshots.md', 'Restore')");
+    parts = [withFile, part('cluster/proxy'), part('apps/go', { isCore: true })];
+    commit();
     await prove();
-    change(file);
-    const isProven = ran.length === 0;
-    const listed = await prove('--since', first, '--list', '--json');
-    expect(JSON.parse(listed.text)).toMatchObject({ isProven, isCoreProven: isProven });
-    expect(await prove('--since', first)).toMatchObject({ code: 0, ran });
+    edit(file);
+    commit();
+    const listed = await prove('--list', '--json');
+    expect(JSON.parse(listed.text)).toMatchObject({
+      isProven: due.length === 0,
+      isCoreProven: !due.includes('apps/go'),
+    });
+    const { code, ran } = await prove();
+    expect({ code, due: ran.map((line) => line.split(' ')[0]) }).toEqual({ code: 0, due });
   });
 
   it('runs only the core with --core', async () => {
-    parts.push(part('apps/a', { need: 'core' }));
+    parts.push(part('apps/a', { isCore: true }));
     const { code, ran, text } = await prove('--core');
     expect({ code, ran }).toEqual({ code: 0, ran: ['apps/a'] });
     expect(text).toMatch(/ core\n\n1 of 1 .* The core has passed on this code. The proof is not complete.$/);
   });
 
-  it('outdates the core when code is committed during the run', async () => {
-    const script =
-      'cd "$0"; : > package.json; git add .; git -c user.name=Ann -c user.email=ann@example.com commit -qm. "$1"';
-    parts = [part('apps/a', { need: 'core' }), part('fix', { argv: ['sh', '-ec', script, repo, '--no-gpg-sign'] })];
-    expect(await prove()).toMatchObject({ code: 1, text: expect.stringMatching(/apps\/a +outdated/) });
+  it('starts only the parts that fit into a slice', async () => {
+    const passed = { commit: commit(), tests: 1 };
+    const record = {
+      lint: { passed: { ...passed, seconds: 601 } },
+      'hosts/a': { passed: { ...passed, seconds: 500 } },
+    };
+    edit('test/proof.json', JSON.stringify(record));
+    clock = () => (readFileSync(join(dir, 'ran'), 'utf8') === '' ? 0 : 600_000);
+    expect(await prove('--again', '--minutes', '10')).toMatchObject({ code: 0, ran: ['hosts/a'] });
+    await expect(prove('--minutes', 'soon')).rejects.toThrow('--minutes takes a positive number');
   });
 
-  it('takes no result of uncommitted changes for a commit, nor the other way round', async () => {
-    await prove('lint');
-    writeFileSync(join(repo, 'change'), '');
+  it('records no result of code that changes during the run', async () => {
+    parts = [part('fix', { argv: ['touch', join(repo, 'package.json')] })];
+    expect((await prove()).text).toMatch(/not recorded, because package.json differed.*^fix +not run/ms);
+  });
+
+  it('takes no result of uncommitted code for a commit, nor the other way round', async () => {
+    parts = [part('apps/a', { isCore: true }), part('apps/b', { isCore: true })];
+    await prove('apps/a');
+    edit('src/index.ts');
     const { ran, text } = await prove();
-    expect(ran).toHaveLength(3);
-    expect(text).toContain('The proof is not complete.');
-    rmSync(join(repo, 'change'));
-    expect((await prove()).ran).toEqual(['hosts/a', 'hosts/b']);
+    expect(ran).toHaveLength(2);
+    expect(text).toMatch(/^apps\/a +outdated .* src\/index.ts$/m);
+    rmSync(join(repo, 'src/index.ts'));
+    expect((await prove()).ran).toEqual(['apps/b']);
+  });
+
+  it('refuses a record with an unfinished merge, and leaves it alone', async () => {
+    edit('test/proof.json', '<<<<<<< HEAD\n');
+    await expect(prove()).rejects.toThrow('test/proof.json is damaged');
+    expect(readFileSync(join(repo, 'test/proof.json'), 'utf8')).toBe('<<<<<<< HEAD\n');
   });
 
   it('prints fresh seeds, keeps them until they pass, and marks a part that passes without a fix', async () => {
     parts = [part('sim', { seeds: 10 })];
     make('fail', 'sim');
     const { ran, text } = await prove();
-    const seed = Number(ran[0]?.split(' ')[2]);
-    expect(text).toContain(`seeds ${seed} to ${seed + 9}`);
+    expect(text).toContain(`seeds from ${ran[0]?.split(' ')[2]}`);
     make('fail', '');
     expect(await prove()).toMatchObject({ ran, text: expect.stringContaining('FLAKY') });
     expect((await prove('--again')).ran).not.toEqual(ran);
   });
 
-  describe('with fresh seeds', () => {
-    const seedsIn = (ran: string[]) => ran.map((line) => line.split(' ')[2]);
-    beforeEach(() => {
-      parts = [
-        part('fresh/a', { need: 'fresh seeds', seeds: 10 }),
-        part('sim/a', { need: 'core', seeds: 10, repeats: 'fresh/a' }),
-      ];
-    });
+  it('has 20,000 fresh seeds and the mutants in its core', () => {
+    const core = releaseParts().filter(({ isCore }) => isCore);
+    expect(core.reduce((sum, { seeds = 0 }) => sum + seeds, 0)).toBeGreaterThanOrEqual(20_000);
+    expect(core.map(({ name }) => name)).toContain('sim/mutants');
+  });
 
-    it('repeats them in the core after each change, and draws no others', async () => {
-      const [seed] = seedsIn((await prove('fresh')).ran);
-      for (const file of ['src/a.ts', 'src/b.ts']) {
-        change(file);
-        expect(await prove()).toMatchObject({ code: 0, ran: [`sim/a --seed ${seed} --seeds 10`] });
-      }
-    });
-
-    it('does not pass the core before they have passed', async () => {
-      expect(await prove('--core')).toMatchObject({ code: 1, ran: [] });
-      make('fail', 'fresh/a');
-      expect(await prove()).toMatchObject({ code: 1, ran: [expect.stringMatching(/^fresh/)] });
-    });
-
-    it('does not repeat them on the same code', async () => {
-      const { code, ran, text } = await prove();
-      expect({ code, ran }).toEqual({ code: 0, ran: [expect.stringMatching(/^fresh/)] });
-      expect(text).toContain('The proof is complete.');
-    });
-
-    it('repeats the latest ones', async () => {
-      await prove();
-      const latest = seedsIn((await prove('fresh/a')).ran);
-      change('src/a.ts');
-      expect(seedsIn((await prove('--core')).ran)).toEqual(latest);
-    });
-
-    it('takes none of the last release', async () => {
-      const [old] = seedsIn((await prove()).ran);
-      lastRelease = git('rev-parse', 'HEAD');
-      commit();
-      expect(await prove('--core')).toMatchObject({ code: 1, ran: [] });
-      const { code, ran } = await prove();
-      expect(code).toBe(0);
-      expect(seedsIn(ran)).not.toContain(old);
-    });
+  it('has a topic for every part, and no word in a topic that matches nothing', () => {
+    const files = execFileSync('git', ['ls-files'], { cwd: root, encoding: 'utf8' }).split('\n').filter(isShipped);
+    const uncovering = releaseParts().filter((one) => !files.some(coverageOf(one, root)));
+    expect(uncovering.map(({ name }) => name)).toEqual([]);
+    expect(unusedWords(files, releaseParts())).toEqual([]);
   });
 
   it('runs no file twice on the same system', () => {

@@ -38,15 +38,11 @@ const staticChecks = [
 /** @type {Part} */
 const simTests = { name: 'sim/tests', argv: ['npx', 'vitest', 'run', '--project', 'sim'], cases: 'all' };
 
-/** @type {{ name: string, commit: string }[]} Oldest first. */
-const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
-export const lastRelease = releases.reduce((_, later) => later);
-
-/** The number of seeds in CI and in the proof. Those called "twice" compare the traces of two runs. */
+/** The number of seeds in CI, and the 20,000 of the proof. Those called "twice" compare the traces of two runs. */
 const simulations = [
-  { name: 'services', flags: ['--services'], inCi: 500, fresh: 5000 },
-  { name: 'updates', flags: [], inCi: 300, fresh: 5000 },
-  { name: 'mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
+  { name: 'services', flags: ['--services'], inCi: 500, fresh: 6000 },
+  { name: 'updates', flags: [], inCi: 300, fresh: 9000 },
+  { name: 'mixed', flags: ['--mixed'], inCi: 200, fresh: 2600 },
   { name: 'reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
   { name: 'services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
   { name: 'updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
@@ -182,8 +178,8 @@ const eachFile = (suite, omitted = wholeFilesInCi()) =>
 
 /** The core takes about two hours on two cores. */
 const core = [
-  // The fresh seeds again, on the frozen code.
   ...simulations.map(({ name }) => `sim/${name}`),
+  'sim/mutants',
   // The upgrade from the last release, and the installation of the client.
   'hosts/last-release',
   'hosts/last-release-cluster',
@@ -208,21 +204,14 @@ const core = [
   'hosts/reboots-single',
 ];
 
-/** @type {[Part['need'] & string, string[]][]} */
-const firstParts = [
-  // They fail most often, and a fix would outdate the core.
-  ['fresh seeds', ['fresh']],
-  ['core', core],
-];
-
 /**
- * The fresh seeds and the core come first. Throws an Error if one of them does not exist.
+ * The core comes last, because every fix outdates it. Throws an Error if one of its parts does not exist.
  * @returns {Part[]}
  */
 export function releaseParts() {
   const parts = allParts();
-  const first = firstParts.flatMap(([need, names]) => select(parts, names, []).map((part) => ({ ...part, need })));
-  return [...first, ...parts.filter((part) => !first.some(({ name }) => name === part.name))];
+  const inCore = select(parts, core, []);
+  return [...parts.filter((part) => !inCore.includes(part)), ...inCore.map((part) => ({ ...part, isCore: true }))];
 }
 
 /**
@@ -232,12 +221,9 @@ export function releaseParts() {
 function allParts() {
   return [
     // The other files of `npm test` are parts of their own, which run as root too.
-    { name: 'root', argv: ['npx', 'vitest', 'run', '--project', 'unit*'], cases: 'all' },
+    { name: 'unit/as-root', argv: ['npx', 'vitest', 'run', '--project', 'unit*'], cases: 'all' },
     { name: 'sim/mutants', argv: npm('sim:mutants') },
-    ...simulations.flatMap(({ name, flags, fresh }) => [
-      { name: `fresh/${name}`, argv: npm('sim', ...flags), seeds: fresh },
-      { name: `sim/${name}`, argv: npm('sim', ...flags), seeds: fresh, repeats: `fresh/${name}` },
-    ]),
+    ...simulations.map(({ name, flags, fresh }) => ({ name: `sim/${name}`, argv: npm('sim', ...flags), seeds: fresh })),
     ...eachFile('cluster'),
     ...eachFile('page'),
     ...eachFile('faults'),

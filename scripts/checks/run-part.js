@@ -12,9 +12,8 @@ import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
  * @property {string[]} argv
  * @property {Record<string, string>} [env]
  * @property {'all' | 'some'} [cases] Set if the command ends in vitest. With 'all', a skipped test fails the part.
- * @property {number} [seeds] How many seeds the command runs. It gets `--seed` and `--seeds`.
- * @property {string} [repeats] The part whose latest seeds it runs again. Default: it draws fresh ones.
- * @property {'fresh seeds' | 'core'} [need] Decides for how long its result counts. Default: from the freeze on.
+ * @property {number} [seeds] How many fresh seeds the command runs. It gets `--seed` and `--seeds`.
+ * @property {boolean} [isCore] A release needs it on its final code. Default: after a change of its topics.
  * @property {number} [limitMs] Default: 30 minutes.
  */
 
