@@ -21,7 +21,6 @@ export const idle: Benchmark = {
     },
     cpu: {
       what: 'processor use of an idle daemon, without its etcd',
-      published: true,
       unit: '% of one core',
     },
     cpuAtFirst: {

@@ -23,8 +23,8 @@ const help = `Usage: npm run bench:hosts -- --boot [--services N]… [--runs N] 
   --services N        measure with N services (default: 3 and 30)
   --runs N            the number of boots of each server, each with five deployments (default 3)
   --against RELEASE   a name in test/versions/releases.json (default ${defaultBaseline})
-  --verbose           print the processor time of each unit after each boot
-  --write             put the table into docs/internals/figures.md
+  --verbose           print the processor time of each unit after each boot, and the memory of each idle process
+  --write             put the table into docs/internals/figures.md, and the idle cost into README.md
 
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about a quarter of an hour.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
@@ -32,7 +32,7 @@ Exit codes: 0 measured · 1 measurement failed · 2 usage
 
 /** Work that a boot only postpones falls into this time. */
 const aftermathMs = 15_000;
-/** A daemon's first minute has checks that it does not repeat, such as the search of the logs. */
+/** A daemon's first minute has checks that it does not repeat, and root's helper stays that long after a deployment. */
 const idleAfterMs = 100_000;
 /** A host records its figures for `top` once in this time. */
 const idleMs = 60_000;
@@ -81,21 +81,29 @@ export const boot: Comparison = {
         install(fleet.hosts[1] as Host, 'this tree', 'this.deb'),
       ]);
       const rows = [['services', 'figure', older.label, newer.label, 'ratio'], Array<string>(5).fill('---')];
+      const headlines: string[] = [];
+      const verbose = values.verbose === true;
       for (const count of counts) {
         await Promise.all([older, newer].map((server) => grow(fleet, server, count)));
         const pairs: [Run, Run][] = [];
-        const measureOne = (server: Server): Promise<Run> => measure(fleet, server, values.verbose === true);
+        const measureOne = (server: Server): Promise<Run> => measure(fleet, server, verbose);
         while (pairs.length < runs) pairs.push([await measureOne(older), await measureOne(newer)]);
-        const idle = await Promise.all([measureIdle(fleet, older), measureIdle(fleet, newer)]);
+        const idle = await Promise.all([measureIdle(fleet, older, verbose), measureIdle(fleet, newer, verbose)]);
         rows.push(...rowsOf(count, figures, pairs), ...rowsOf(count, idleFigures, [idle]));
+        headlines.push(asHeadline(count, idle[1]));
       }
       const note = `Medians of ${runs} runs, in which the two servers take turns. They are idle together, once. ${measuredOn()}`;
       const table = `${rows.map((row) => `| ${row.join(' | ')} |`).join('\n')}\n\n${note}`;
       console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--boot --write', table);
+      if (!values.write) return;
+      writeInto(join(repoRoot, 'docs/internals/figures.md'), '--boot --write', table);
+      writeInto(join(repoRoot, 'README.md'), '--boot --write', headlines.join(' '));
     };
   },
 };
+
+const asHeadline = (count: number, { percent, memoryMb }: Idle): string =>
+  `With ${count} services, an idle server uses ${percent.toFixed(1)} % of a core, and ${memoryMb.toFixed(0)} MB besides the applications.`;
 
 /** Like the following steps, it leaves the server off, so that only one runs during a measurement. */
 async function install(host: Host, label: string, deb: string): Promise<Server> {
@@ -155,14 +163,17 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
   };
 }
 
-async function measureIdle(fleet: Fleet, server: Server): Promise<Idle> {
+/** A deployment comes first, because a server needs less memory before its first one. */
+async function measureIdle(fleet: Fleet, server: Server, verbose: boolean): Promise<Idle> {
   const { host } = server;
   await Promise.all([waitForAnswers(fleet, server), host.boot()]);
+  await deploy(server, 'app1', briefWatch);
   await sleep(idleAfterMs);
   const beforeS = cpuSecondsOf(host.cgroup);
   await sleep(idleMs);
   const percent = (100 * (cpuSecondsOf(host.cgroup) - beforeS)) / (idleMs / 1_000);
   const memory = await waitFor('the memory of the host', () => memoryOf(host), { timeoutMs: 5_000 });
+  if (verbose) console.error(`${server.label}, idle:\n${memory.table}`);
   await shutDown(host);
   return { percent, memoryMb: memory.pssMb };
 }

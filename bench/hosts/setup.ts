@@ -1,24 +1,21 @@
 /** `npm run bench:hosts -- --setup` measures the two commands from bare hosts to Node-RED over HTTPS. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
-import { memoryOf } from '../../test/hosts/support/memory.ts';
 import { startMirror } from '../../test/hosts/support/mirror.ts';
 import { repoRoot } from '../../test/support/cli.ts';
-import { waitFor } from '../../test/support/wait.ts';
 import { type Comparison, measuredOn } from './comparison.ts';
 import { nodeRed } from './deploy/apps.ts';
 import { writeInto } from './table.ts';
 
 const help = `Usage: npm run bench:hosts -- --setup [--verbose] [--write]
 
-  --verbose   print the output of the commands, and the memory of each unit
-  --write     put the table into docs/internals/figures.md
+  --verbose   print the output of the commands
+  --write     put the table into docs/internals/figures.md, and its first figure into README.md
 
-The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about eight minutes.
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about six minutes.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -36,7 +33,6 @@ interface Measured {
   /** Until every host answers over HTTPS, without the build. */
   deployS: number;
   buildS: number;
-  memoryMb: number;
   secondBuildS: number;
   downloads: [first: number, second: number];
 }
@@ -51,7 +47,9 @@ export const setup: Comparison = {
       const table = `${asTable(one, three)}\n\n${measuredOn()}`;
       console.log(table);
       console.log(`\`setup\` alone: ${one.setupS.toFixed(0)} s for one host, ${three.setupS.toFixed(0)} s for three.`);
-      if (write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--setup --write', table);
+      if (!write) return;
+      writeInto(join(repoRoot, 'docs/internals/figures.md'), '--setup --write', table);
+      writeInto(join(repoRoot, 'README.md'), '--setup --write', asHeadline(one));
     };
   },
 };
@@ -97,12 +95,7 @@ async function measure(
 
     await nodeRed.change(project, 2);
     const secondBuildS = await deploy();
-    // Root's helper stays for up to a minute after a deployment.
-    await sleep(65_000);
-    const memory = await waitFor('the memory of the hosts', () => fleet.hosts.map(memoryOf), { timeoutMs: 5_000 });
-    if (verbose) console.log(memory.map(({ table }) => table).join('\n\n'));
-    const memoryMb = Math.max(...memory.map(({ pssMb }) => pssMb));
-    return { setupS, deployS, buildS, memoryMb, secondBuildS, downloads: [first, mirror.takeDownloads().length] };
+    return { setupS, deployS, buildS, secondBuildS, downloads: [first, mirror.takeDownloads().length] };
   } finally {
     await mirror.stop();
     await stop();
@@ -133,9 +126,9 @@ function asTable(one: Measured, three: Measured): string {
       'next build of Node-RED, with its cache',
       ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`,
     ),
-    row(
-      'idle memory of claudecluster, etcd and the proxy on a host',
-      (it) => `${it === one ? '' : 'at most '}${it.memoryMb.toFixed(0)} MB`,
-    ),
   ].join('\n');
 }
+
+const asHeadline = ({ setupS, deployS }: Measured): string =>
+  `\`setup\` and the first \`deploy\` of Node-RED take ${(setupS + deployS).toFixed(0)} s until HTTPS answers, plus the build. ` +
+  'That server already had the Debian packages that claudecluster needs, a nearby mirror and a local CA, so a new one takes longer.';

@@ -1,23 +1,27 @@
 /** `npm run bench:hosts -- --rounds` measures what rounds cost, beside pgBackRest with the same database and S3 server. */
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { roundsPackages } from '../../../test/apps/support/counted-writes.ts';
 import type { Host } from '../../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../../test/hosts/support/laptop.ts';
+import { repoRoot } from '../../../test/support/cli.ts';
 import { startBucket } from '../../../test/support/s3.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { type Comparison, measuredOn } from '../comparison.ts';
+import { writeInto } from '../table.ts';
 import { type Cost, costOf, type Meter, startMeter } from './meter.ts';
 import { addEarlierRounds, keptRounds, type Reading, timeReading } from './month.ts';
 import { type OurWay, startPgBackRest, startRounds, timeoutMs, type Way } from './ways.ts';
 
 const parts = ['database', 'files', 'month'];
 
-const help = `Usage: npm run bench:hosts -- --rounds [--only PART,PART] [--minutes N] [--verbose]
+const help = `Usage: npm run bench:hosts -- --rounds [--only PART,PART] [--minutes N] [--verbose] [--write]
 
   --only PART,PART   of ${parts.join(', ')} (default: all)
   --minutes N        the length of each measurement, and for the files at least their interval (default 3)
   --verbose          print the output of the commands, and each measurement
+  --write            put the tables into docs/internals/comparisons.md
 
 Processor time is that of the whole host, less that of the same work without a backup. Our hosts have 1 GB of memory.
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. It needs micromamba, and 12 GB on the disk.
@@ -43,7 +47,7 @@ export const rounds: Comparison = {
   help,
   parse(args) {
     const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const;
-    const { values } = parseArgs({ args, options: { only: text, minutes: text, verbose: flag } });
+    const { values } = parseArgs({ args, options: { only: text, minutes: text, verbose: flag, write: flag } });
     const [only, minutes, verbose] = [values.only?.split(',') ?? parts, Number(values.minutes ?? 3), !!values.verbose];
     if (!Number.isInteger(minutes) || minutes < 1) throw new Error('--minutes takes a positive whole number');
     if (!only.every((part) => parts.includes(part))) throw new Error(`--only takes ${parts.join(', ')}`);
@@ -57,23 +61,27 @@ export const rounds: Comparison = {
       const [first, second, third] = fleet.hosts as [Host, Host, Host];
       const bench = { meter, minutes, verbose };
       const place = { laptop, bucket, verbose };
-      const ofDatabase = async (): Promise<void> => {
-        if (only.every((part) => part === 'files')) return;
+      const ofDatabase = async (): Promise<string[]> => {
+        if (only.every((part) => part === 'files')) return [];
         const ours = await startRounds(first, {
           ...place,
           url: `s3:http://${meter.address}:${meter.ports.plain}/bucket`,
         });
+        const tables: string[] = [];
         if (only.includes('database'))
-          console.log(await compareDatabases(bench, ours, await startPgBackRest(second, bucket, meter)));
-        if (only.includes('month')) console.log(await measureMonth(ours, laptop));
+          tables.push(await compareDatabases(bench, ours, await startPgBackRest(second, bucket, meter)));
+        if (only.includes('month')) tables.push(await measureMonth(ours, laptop));
+        return tables;
       };
-      const ofFiles = async (): Promise<void> => {
-        if (only.includes('files'))
-          console.log(await measureFiles(bench, await startRounds(third, { ...place, url: bucket.url })));
+      const ofFiles = async (): Promise<string[]> => {
+        if (!only.includes('files')) return [];
+        return [await measureFiles(bench, await startRounds(third, { ...place, url: bucket.url }))];
       };
       // Both mostly wait, and each host has its own count of processor time.
-      await Promise.all([ofDatabase(), ofFiles()]);
-      console.log(`With --minutes ${minutes}. ${measuredOn()}`);
+      const results = await Promise.all([ofDatabase(), ofFiles()]);
+      const text = [...results.flat(), `One run, with --minutes ${minutes}. ${measuredOn()}`].join('\n');
+      console.log(text);
+      if (values.write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--rounds --write', text);
     };
   },
 };
