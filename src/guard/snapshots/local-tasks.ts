@@ -39,6 +39,7 @@ import {
 } from './local-store.ts';
 import { writeMark } from './marks.ts';
 import { databasePathsOf, markOnlyDatabases, requirePlainPaths } from './other-files.ts';
+import { requireSameData } from './saved-instance.ts';
 import { type Conductor, checked, notesOf, partOf, spareBytesOf, step, workDir } from './step.ts';
 
 type Order<Does extends LocalCopyOrder['does']> = LocalCopyOrder & { does: Does };
@@ -85,6 +86,7 @@ async function saveLocal(run: Conductor, task: Order<'save-local'>): Promise<Loc
   const { base, state, disk } = run;
   const at = run.clock.wallIso();
   const { release } = releaseOfData(base);
+  requireSameData(run);
   writeMark(run, run.id, { release });
   const measured = await measureDatabases(run);
   if (!measured.mayHaveAny) return { snapshot: null, notes: [] };

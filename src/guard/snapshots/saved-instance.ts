@@ -17,12 +17,14 @@ import { openByPurpose } from '../service/start/registry-logins.ts';
 import { excludedPaths } from './excluded.ts';
 import type { Conductor } from './step.ts';
 
-/**
- * Throws ClusterError 'refused' if data is missing, or if the running service writes to another copy than the one that a
- * snapshot would read.
- */
+/** Throws ClusterError 'refused' if data is missing, and like `requireSameData`. */
 export function requireCurrentData(run: Conductor, release: string): void {
   requireData(run, release);
+  requireSameData(run);
+}
+
+/** Throws ClusterError 'refused' if the running service writes to another copy than the one that a save would read. */
+export function requireSameData(run: Conductor): void {
   const web = runningWeb(run);
   const tables = run.mountTables?.();
   if (web === null || !tables?.host) return;

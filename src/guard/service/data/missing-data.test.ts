@@ -268,6 +268,8 @@ it('no save starts while the running service has other data than its path', asyn
   host.mount(host.uploads);
   await expect(host.perform(host.save)).rejects.toThrow('was replaced while it runs');
   await expect(host.perform({ ...host.save, reason: 'migration' })).rejects.toThrow('was replaced while it runs');
+  const localCopy = host.perform({ does: 'save-local', cluster: 'c1', nodeId: 'host1', keep: [] });
+  await expect(localCopy).rejects.toThrow('was replaced while it runs');
   host.start();
   await expect(host.perform(host.save)).rejects.toThrow('the dump has begun');
 });
