@@ -38,7 +38,7 @@ let revalidatedAtMs = 0;
 
 describeLifecycle({
   section: 'Next.js',
-  mirror: { node: [24] },
+  mirror: { node: [26] },
   async create() {
     const project = await npmProject(`
       npx --yes create-next-app@16.4.3 . --empty --js --app --no-tailwind --no-eslint --use-npm --disable-git --skip-install --yes

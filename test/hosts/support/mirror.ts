@@ -12,6 +12,7 @@ import { lockedPackages, type NpmPackage } from './mirror-locks.ts';
 
 /** The versions that a mirror can have, by their major version. */
 export const nodeVersions = {
+  26: { version: '26.15.1', lts: 'Lithium' },
   24: { version: '24.21.0', lts: 'Krypton' },
   22: { version: '22.24.0', lts: 'Jod' },
 };
