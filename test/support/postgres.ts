@@ -4,7 +4,7 @@ import { clientVariables } from '../../src/services/postgres.ts';
 
 export function psql(state: string, input: string, user?: string): string {
   const env = { ...process.env, ...clientVariables(state, user) };
-  return execFileSync('psql', ['-qAt', '-vON_ERROR_STOP=1'], { input, env, encoding: 'utf8', stdio: 'pipe' }).trim();
+  return execFileSync('psql', ['-XqAt', '-vON_ERROR_STOP=1'], { input, env, encoding: 'utf8', stdio: 'pipe' }).trim();
 }
 
 /**
