@@ -40,6 +40,22 @@ const deployment = (change: Partial<DeploymentSummary>): DeploymentSummary => ({
 const withoutRelease = { release: null, nodes: [], urls: [] };
 
 describe('the status of one server', () => {
+  it.each([
+    ['cpu', 'worker', 'warning'],
+    ['cpu', '(builds)', 'info'],
+    ['disk', '(snapshots)', 'info'],
+    ['memory', '(builds)', 'warning'],
+  ] as const)(
+    'leads from long waits for %s, mostly used by %s, to top, with the severity %s',
+    (resource, process, severity) => {
+      const pressures = [{ resource, percent: 90, service: 'shop', process }];
+      const status = oneServer({ nodes: oneServer().nodes.map((node) => ({ ...node, pressures })) });
+      expect(conditionsOf(status, [])).toMatchObject([
+        { code: 'node.overloaded', severity, next: 'claudecluster top shop' },
+      ]);
+    },
+  );
+
   it('begins with what needs action, then has a row for each service, and then the node', () => {
     const services = [
       onOneHost('api', { ...withoutRelease, deployment: deployment({}) }),
