@@ -105,6 +105,21 @@ describe('a read-only login', () => {
     }
   });
 
+  it('moves a sequence only on PostgreSQL 15, by leaving the mode in the same statement, and only as PUBLIC may', async () => {
+    await psql(writing.url, 'CREATE SEQUENCE own; CREATE SEQUENCE granted; GRANT ALL ON granted TO PUBLIC');
+    const leaving = (call: string): Promise<string> =>
+      psql(reading.url, `SELECT set_config('transaction_read_only', NULL, true), ${call}`);
+    const lastValue = (name: string): Promise<string> => psql(writing.url, `SELECT pg_sequence_last_value('${name}')`);
+    const canLeave = programsFor('/nonexistent').major < 16;
+
+    expect(await leaving("nextval('own')")).toContain(canLeave ? 'permission denied' : 'cannot be reset');
+    expect(await lastValue('own')).toBe('');
+    // No rollback undoes these calls.
+    await leaving("setval('granted', 40)");
+    await leaving("nextval('granted')");
+    expect(await lastValue('granted')).toBe(canLeave ? '41' : '');
+  });
+
   it('cannot write in a pipeline, whose statements all arrive before the first reply', async () => {
     const socket = connect(reading.port, '127.0.0.1');
     onTestFinished(() => void socket.destroy());

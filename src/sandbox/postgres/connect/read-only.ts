@@ -2,6 +2,7 @@
  * Relays a session that must not write (design/access.md). Its role may only read, but every role has the rights of
  * PUBLIC, and a session can leave PostgreSQL's read-only mode. So the server gets one statement at a time, and after each
  * one, before anything can commit, this file restores that mode and fails a transaction that has written.
+ * On PostgreSQL 15, one statement can leave the mode and move a sequence that PUBLIC may use, which no rollback undoes.
  */
 import type { Writable } from 'node:stream';
 import { refusedPartOf, splitStatements } from './statements.ts';
