@@ -61,6 +61,8 @@ export interface ServiceLoad extends Omit<Load, 'peak'>, RequestLoad {
   service: string;
   /** Of its busiest host. */
   peak: Load['peak'];
+  /** The sessions of its PostgreSQL that wait for a lock. Only if there are any, and for a period that ends now. */
+  lockWaits?: number;
 }
 
 export interface PageLoad extends RequestLoad {

@@ -341,6 +341,8 @@ export interface ProcessCounters {
   diskWaitMs: number;
   /** Now. */
   memoryBytes: number;
+  /** Of a PostgreSQL: the sessions that wait for a lock now. */
+  lockWaits?: number;
 }
 
 /** After this time a sample of a database's queries has failed. */

@@ -10,6 +10,7 @@ import { backgroundProcesses } from '../../ports/top.ts';
 import { processOf } from '../../services/log-sources.ts';
 import { sharedUsageBytes, usageOf } from '../../services/process-tracking.ts';
 import type { ProcessCounters } from '../../services/service-host.ts';
+import { countLockWaits } from '../../services/top/lock-waits.ts';
 import { proxyUnits } from '../../systemd/service-paths.ts';
 import { processesOf } from '../../systemd/unit-processes.ts';
 
@@ -80,13 +81,14 @@ export function readUnitCounters(adopted: Map<string, string>, root = findRoot()
     const id = cpuMicros && orElse(() => String(statSync(join(root, group)).ino), null);
     if (cpuMicros === null || id === null) return [];
     const owner = ownerOf(group.slice(group.lastIndexOf('/') + 1), adopted);
-    const isShared = owner.process === 'postgres';
+    const isPostgres = owner.process === 'postgres';
     return {
       id,
       ...owner,
       cpuMs: Number(cpuMicros[1]) / 1_000,
-      memoryBytes: isShared ? sharedUsageBytes(pids) : usageOf(pids.map((pid) => ({ pid }))).usedBytes,
+      memoryBytes: isPostgres ? sharedUsageBytes(pids) : usageOf(pids.map((pid) => ({ pid }))).usedBytes,
       diskWaitMs: waitedMsIn(join(root, group, 'io.pressure'), 'some') ?? 0,
+      ...(isPostgres && { lockWaits: countLockWaits(pids) }),
     };
   });
 }

@@ -83,7 +83,8 @@ export class QueryWatch {
       return now;
     } catch (thrown) {
       const { message, detail } = asClusterError(thrown);
-      return { locks: [], running: [], problem: detail.next ? `${message}. Next: ${detail.next}` : message };
+      const problem = `PostgreSQL cannot be asked, so its locks are unknown too (${message})`;
+      return { locks: [], running: [], problem: detail.next ? `${problem}. Next: ${detail.next}` : problem };
     }
   }
 }

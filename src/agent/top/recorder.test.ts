@@ -15,7 +15,7 @@ const [minuteMs, hourMs] = [60_000, 3_600_000];
 function setUp() {
   const clock = steppedClock();
   const dir = join(tempDir('top'), 'top');
-  const load = { web: 0.01, worker: 0, postgres: 0, waits: 0 };
+  const load = { web: 0.01, worker: 0, postgres: 0, waits: 0, lockWaits: 0 };
   const used = { web: 0, worker: 0, postgres: 0, waits: 0 };
   let usedUntilMs = clock.nowMs();
   const advance = () => {
@@ -45,6 +45,7 @@ function setUp() {
           (['web', 'worker', 'postgres'] as const).map((process) => ({
             ...{ id: process, service: 'shop', process },
             ...{ cpuMs: used[process], diskWaitMs: 0, memoryBytes: 1e8 },
+            ...(process === 'postgres' && { lockWaits: load.lockWaits }),
           })),
       },
       machine: {
@@ -163,7 +164,18 @@ it('a database that does not answer is named, and the other figures remain', asy
   const { pass, report, sampleQueries } = setUp();
   sampleQueries.mockRejectedValue(new Error('too many clients'));
   await pass(2 * minuteMs, { postgres: 1 });
-  expect(await report()).toMatchObject({ database: { problem: 'too many clients' }, figures: { cores: 2 } });
+  const problem = 'PostgreSQL cannot be asked, so its locks are unknown too (too many clients)';
+  expect(await report()).toMatchObject({ database: { problem }, figures: { cores: 2 } });
+});
+
+it('the sessions that wait for a lock now are counted without asking their database', async () => {
+  const { pass, report, sampleQueries } = setUp();
+  await pass(2 * minuteMs);
+  expect(await report(minuteMs, 0, false)).not.toHaveProperty('lockWaits');
+  await pass(2_000, { lockWaits: 3 });
+  expect((await report(minuteMs, 0, false)).lockWaits).toEqual([{ service: 'shop', sessions: 3 }]);
+  expect(await report(2 * minuteMs, minuteMs, false)).not.toHaveProperty('lockWaits');
+  expect(sampleQueries).not.toHaveBeenCalled();
 });
 
 it('a disk that takes no file loses no minute, and a damaged file only its own', async () => {

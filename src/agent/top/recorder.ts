@@ -144,6 +144,7 @@ export function createTopRecorder({ host, machine, diskPercent, dir, clock, logg
         detailed !== undefined && endsNow && hasDatabase ? queries.ask(detailed) : undefined,
         endsNow ? within(clock, diskWaitMs, diskPercent()) : undefined,
       ]);
+      const lockWaits = endsNow ? lockWaitsIn(last) : [];
       const nowMs = wallMs();
       const steps = stepsSince(nowMs - sinceMs, nowMs - untilMs, detailed);
       const hour = withHour ? stepsSince(nowMs - hourMs, nowMs) : null;
@@ -152,12 +153,18 @@ export function createTopRecorder({ host, machine, diskPercent, dir, clock, logg
         ...(typeof disk === 'number' && { diskPercent: disk }),
         ...(detailed && { details: sumDetails(steps.flatMap(({ details }) => details.get(detailed) ?? [])) }),
         ...(database && { database }),
+        ...(lockWaits.length > 0 && { lockWaits }),
         ...(hour && { series: seriesOf(hour, nowMs, service) }),
       };
     },
     pressures: () => pressure.current(wallMs()),
   };
 }
+
+const lockWaitsIn = (reading: Reading | null): NonNullable<HostTop['lockWaits']> =>
+  (reading?.processes ?? []).flatMap(({ service, lockWaits }) =>
+    service && lockWaits ? { service, sessions: lockWaits } : [],
+  );
 
 /** The last point is the running minute. */
 function seriesOf(steps: Step[], nowMs: number, name: string | undefined): NonNullable<HostTop['series']> {

@@ -86,7 +86,9 @@ async function show(ctx: Context, name: string, options: GlobalOptions): Promise
     readWithTraffic(ctx, session, readService(session, name), name),
   );
   const detail = withTraffic(found);
-  return printResult(ctx, options, detail, detailLines(detail, ctx.clock.wallIso()));
+  const code = await printResult(ctx, options, detail, detailLines(detail, ctx.clock.wallIso()));
+  if (!options.json && detail.release !== null) await printRemark(ctx, `If it is slow, run: claudecluster top ${name}`);
+  return code;
 }
 
 /** Returns what was read, and a function that adds the figures to a service. The command succeeds without them. */

@@ -6,6 +6,7 @@ import {
   type GlobalOptions,
   jsonLine,
   printLines,
+  printRemark,
   wantsColor,
   withSession,
 } from '../../client/context.ts';
@@ -67,6 +68,9 @@ export async function status(ctx: Context, options: StatusOptions): Promise<Exit
     if (!options.check && !options.json) {
       const rows = usageLines(await glanceAtUsage(session, overview.status.nodes, ctx.clock), glancedParts);
       if (rows.length > 0) await printLines(ctx, rows);
+      // A slow service is still healthy, so nothing above leads to the cause.
+      if (overview.services.some(({ release }) => release !== null))
+        await printRemark(ctx, 'If a service is slow, run: claudecluster top');
     }
     if (!options.check) return exit.done;
     const { conditions, servicesProblem } = overview.status;

@@ -2,6 +2,7 @@
 import { shorten } from '../../base/shorten.ts';
 import type { HostLoad, Load, ProcessLoad, RequestLoad, TopDetails, TopView } from '../../ports/top.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
+import { minuteOf } from '../render/report.ts';
 import { type Line, line, span, table } from '../render/text.ts';
 
 /** The cells of each column by its heading. */
@@ -15,7 +16,6 @@ const count = (value: number): string => value.toLocaleString('en-US');
 const share = (percent: number): string => `${Math.round(percent)} %`;
 const time = (ms: number): string => (ms < 10 ? `${Number(ms.toFixed(1))}ms` : formatDuration(ms));
 const clockOf = (at: string): string => at.slice(11, 16);
-const minuteOf = (at: string): string => `${at.slice(0, 10)} ${clockOf(at)}`;
 
 const loadColumns: TextColumns<Load> = {
   CPU: ({ cpuPercent }) => share(cpuPercent),
@@ -86,10 +86,18 @@ export function describeLock(
   return { text, query, next: psql(`SELECT pg_terminate_backend(${pid})`) };
 }
 
+/** For a view without `details`, which would name the holders. */
+export const lockWaitTexts = ({ services }: TopView): string[] =>
+  services.flatMap(({ service, lockWaits }) => {
+    if (lockWaits === undefined) return [];
+    const [sessions, wait] = lockWaits === 1 ? ['session', 'waits'] : ['sessions', 'wait'];
+    return `${count(lockWaits)} ${sessions} of ${service} ${wait} for a lock now`;
+  });
+
 /** What a reader must know about the figures. */
 export const topRemarks = ({ details, silent }: TopView): string[] => [
   ...(details?.queriesFrom
-    ? [`The database was quiet, so its queries count from ${minuteOf(details.queriesFrom)} UTC.`]
+    ? [`The database was quiet, so its queries count from ${minuteOf(details.queriesFrom)}.`]
     : []),
   ...(details?.connections ?? []).map(
     ({ nodeId, used, max }) => `The database on ${nodeId} has ${used} of ${max} connections in use.`,
@@ -126,10 +134,14 @@ function lockLines(lock: TopDetails['locks'][number], service: string, view: Top
 }
 
 function detailLines(view: TopView, service: string | undefined): Line[] {
-  const { details } = view;
-  const busiest = view.services[0]?.service ?? 'NAME';
-  if (service === undefined) return [[], line(`For pages, queries and locks: claudecluster top ${busiest}`, 'dim')];
-  if (details === undefined) return [[], line('Pages and queries need the right to read logs.', 'dim')];
+  const { details, services } = view;
+  const waits = lockWaitTexts(view).map((text) => line(`! ${text}`, 'warn'));
+  if (service === undefined) {
+    // A service that waits uses no processor, so it is rarely the first.
+    const suspect = services.find(({ lockWaits }) => lockWaits !== undefined) ?? services[0];
+    return [[], ...waits, line(`For pages, queries and locks: claudecluster top ${suspect?.service ?? 'NAME'}`, 'dim')];
+  }
+  if (details === undefined) return [[], ...waits, line('Pages and queries need the right to read logs.', 'dim')];
   const pages = notableRows(details.pages).map((one) => ({ ...one, page: shorten(one.page, 70) }));
   return [
     ...tableOf(pages, pageColumns),
@@ -141,12 +153,12 @@ function detailLines(view: TopView, service: string | undefined): Line[] {
 
 export function topLines(view: TopView, service: string | undefined): Line[] {
   const { from, to, hosts } = view;
-  const end = from.slice(0, 10) === to.slice(0, 10) ? clockOf(to) : minuteOf(to);
+  const end = from.slice(0, 10) === to.slice(0, 10) ? `${clockOf(to)}Z` : minuteOf(to);
   const nameWidth = Math.max(0, ...hosts.map(({ nodeId }) => nodeId.length));
   const remarks = topRemarks(view).map((text) => line(text, 'warn'));
   const serviceColumns = { Service: (one: { service: string }) => one.service, ...loadColumns, ...requestColumns };
   return [
-    line(`${minuteOf(from)} to ${end} UTC`, 'dim'),
+    line(`${minuteOf(from)} to ${end}`, 'dim'),
     ...hosts.map((host) => [span(host.nodeId.padEnd(nameWidth + 2), 'bold'), span(hostText(host))]),
     ...(service === undefined ? tableOf(view.services, serviceColumns) : tableOf(view.processes, processColumns(view))),
     ...tableOf(notableOthers(view, service), processColumns(view, true)),

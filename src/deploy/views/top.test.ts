@@ -3,7 +3,7 @@ import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import type { TopRequest } from '../../ports/top.ts';
 import type { HostTop, TopQuery } from '../../services/messages/top.ts';
-import { newDefinition } from '../model/definition.ts';
+import { type Definition, newDefinition, noRelease } from '../model/definition.ts';
 import { readTop } from './top.ts';
 import type { TrafficDeps } from './traffic.ts';
 
@@ -40,7 +40,8 @@ const answerOf = (shopCores: number, { withDetails }: TopQuery): HostTop => ({
   }),
 });
 
-function top(request: TopRequest) {
+/** @param more what each host adds to its answer */
+function top(request: TopRequest, more: Partial<HostTop> = {}, shop: Partial<Definition> = {}) {
   const services = { shop: { release: '1'.repeat(64) }, blog: { release: '1'.repeat(64) } };
   const nodes = ['h1', 'h2', 'h3', 'h4'].map((nodeId) => ({
     nodeId,
@@ -49,11 +50,13 @@ function top(request: TopRequest) {
   }));
   const agents: TrafficDeps['agents'] = ({ nodeId }) => ({
     call: vi.fn(),
-    top: async (query) =>
-      nodeId === 'h3' ? Promise.reject(new Error('it runs 0.9.0')) : answerOf(nodeId === 'h1' ? 0.5 : 1.5, query),
+    async top(query) {
+      if (nodeId === 'h3') throw new Error('it runs 0.9.0');
+      return { ...answerOf(nodeId === 'h1' ? 0.5 : 1.5, query), ...more };
+    },
   });
   const definitions = async () => [
-    newDefinition('shop', '', null),
+    { ...newDefinition('shop', '', null), ...shop },
     { ...newDefinition('blog', '', null), hosts: { names: ['h1'], roles: [] } },
   ];
   const membership = { getAllNodes: async () => nodes };
@@ -96,6 +99,27 @@ it("top of one service has each host's processes, its neighbours, and the pages 
     },
   });
   expect(await top({ service: 'shop', withoutDetails: true })).not.toHaveProperty('details');
+});
+
+it('top counts the sessions that wait for a lock, but only on the hosts of their service', async () => {
+  const { services } = await top({ withoutDetails: true }, { lockWaits: [{ service: 'blog', sessions: 3 }] });
+  expect(services.map(({ service, lockWaits }) => [service, lockWaits])).toEqual([
+    ['shop', undefined],
+    ['blog', 3],
+  ]);
+});
+
+it('top says that PostgreSQL is not running, if the service should have one on that host now', async () => {
+  const release = { ...noRelease, settings: { ...noRelease.settings, database: 'postgres' as const } };
+  const shop = { current: release.version.buildHash, releases: [release], databaseOn: 'h1' };
+  const problems = async (...args: Parameters<typeof top>) => (await top(...args)).details?.problems;
+  expect(await problems({ service: 'shop' }, {}, shop)).toEqual([
+    { nodeId: 'h1', why: 'PostgreSQL is not running. Next: claudecluster logs shop --process postgres' },
+  ]);
+  expect(await problems({ service: 'shop' }, { database: { locks: [], running: [] } }, shop)).toEqual([]);
+  expect(await problems({ service: 'shop', until: { kind: 'age', ageMs: 60_000 } }, {}, shop)).toEqual([]);
+  // The files of a database outlive its line in the manifest.
+  expect(await problems({ service: 'shop' }, {}, { ...shop, releases: [noRelease] })).toEqual([]);
 });
 
 it.each([

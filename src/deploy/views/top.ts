@@ -19,13 +19,22 @@ import {
 } from '../../ports/top.ts';
 import { responseBoundsMs } from '../../ports/traffic.ts';
 import { quantileMs } from '../../services/counts.ts';
-import type { HostFigures, HostTop, RecordedQueries, Timed, TopQuery, Use } from '../../services/messages/top.ts';
+import { postgres } from '../../services/databases.ts';
+import type {
+  DatabaseNow,
+  HostFigures,
+  HostTop,
+  RecordedQueries,
+  Timed,
+  TopQuery,
+  Use,
+} from '../../services/messages/top.ts';
 import { minuteMs, minutesKept } from '../../services/messages/traffic.ts';
 import { querySampleMs } from '../../services/service-host.ts';
 import { sumDetails } from '../../services/top/details.ts';
 import { mergeRows, slowestFirst, sumTimed } from '../../services/top/sums.ts';
 import { isOnline, readMembers } from '../hosts.ts';
-import type { Definition } from '../model/definition.ts';
+import { currentEngines, type Definition } from '../model/definition.ts';
 import { isHostOf, type TrafficDeps } from './traffic.ts';
 
 /** One host's answer, with only the services that it may report. */
@@ -73,7 +82,9 @@ export async function readTop(deps: TrafficDeps, request: TopRequest): Promise<T
       if (!isOnline(node)) throw new ClusterError('unavailable', 'it is offline');
       const answer = await deps.agents(node).top?.(query, { timeoutMs: hostTimeoutMs });
       if (!answer?.figures) throw new ClusterError('not-found', 'it has not observed this period');
-      return [{ ...answer, nodeId, figures: withOwnServices(answer.figures, node, definitions) }];
+      const database = answer.database ?? stoppedDatabase(named, nodeId, query);
+      const figures = withOwnServices(answer.figures, node, definitions);
+      return [{ ...answer, nodeId, figures, ...(database && { database }) }];
     } catch (thrown) {
       silent.push({ nodeId, why: asClusterError(thrown).message });
       return [];
@@ -90,6 +101,14 @@ const byNode = (one: { nodeId: string }, other: { nodeId: string }): number => o
 function withOwnServices(figures: HostFigures, node: NodeInfo, definitions: Definition[]): HostFigures {
   const names = new Set(definitions.filter((one) => isHostOf(one, node)).map(({ name }) => name));
   return { ...figures, services: figures.services.filter(({ service }) => names.has(service)) };
+}
+
+/** For an answer without `database`. A host asks only a PostgreSQL that runs, and does not know whether one should. */
+function stoppedDatabase(named: Definition | undefined, nodeId: string, query: TopQuery): DatabaseNow | undefined {
+  const wasAsked = query.withDetails && query.untilMs === 0;
+  if (!wasAsked || named?.databaseOn !== nodeId || !currentEngines(named).includes(postgres)) return undefined;
+  const problem = `PostgreSQL is not running. Next: claudecluster logs ${named.name} --process postgres`;
+  return { locks: [], running: [], problem };
 }
 
 const iso = (ms: number): string => new Date(ms).toISOString();
@@ -134,8 +153,13 @@ function hostOf({ nodeId, figures, diskPercent }: Answer): HostLoad {
 }
 
 function servicesOf(answers: Answer[]): ServiceLoad[] {
-  const instances = answers.flatMap(({ figures }) =>
-    figures.services.map((use) => ({ use, load: loadOf(use, figures), host: figures })),
+  const instances = answers.flatMap(({ figures, lockWaits = [] }) =>
+    figures.services.map((use) => ({
+      use,
+      load: loadOf(use, figures),
+      host: figures,
+      waits: lockWaits.filter(({ service }) => service === use.service),
+    })),
   );
   return mergeRows(
     instances,
@@ -144,6 +168,10 @@ function servicesOf(answers: Answer[]): ServiceLoad[] {
       const cores = sumBy(same, ({ use, host }) => use.cpuMs / host.observedMs);
       const coresTotal = sumBy(same, ({ host }) => host.cores);
       const peaks = same.map(({ load }) => load.peak);
+      const lockWaits = sumBy(
+        same.flatMap(({ waits }) => waits),
+        ({ sessions }) => sessions,
+      );
       return {
         service: first.use.service,
         cores: rounded(cores, 2),
@@ -151,6 +179,7 @@ function servicesOf(answers: Answer[]): ServiceLoad[] {
         peak: peaks.reduce((highest, one) => (one.cpuPercent > highest.cpuPercent ? one : highest)),
         memoryBytes: sumBy(same, ({ use }) => use.memoryBytes),
         ...requestsOf(sumTimed(same.map(({ use }) => use))),
+        ...(lockWaits > 0 && { lockWaits }),
       };
     },
   );

@@ -109,6 +109,11 @@ export const hostTopSchema = z.object({
   diskPercent: figure.max(100).exactOptional(),
   details: serviceDetailsSchema.exactOptional(),
   database: databaseNow.exactOptional(),
+  /** The sessions that wait for a lock now. A service may have several rows. */
+  lockWaits: z
+    .array(z.object({ service: serviceNameSchema, sessions: figure }))
+    .max(5_000)
+    .exactOptional(),
   series: z
     .array(z.object({ cores: figure, memoryBytes: figure }).nullable())
     .length(minutesKept)

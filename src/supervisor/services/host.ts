@@ -50,6 +50,7 @@ import {
   quorumLimitsMs,
   type ServiceHost,
 } from '../../services/service-host.ts';
+import { countLockWaits } from '../../services/top/lock-waits.ts';
 import { mountsIn } from '../../services/volumes.ts';
 import { findWrittenFiles } from '../../services/written-files.ts';
 import { readBuildEnd } from './builds.ts';
@@ -85,7 +86,8 @@ function countersOf(owner: Pick<ProcessCounters, 'service' | 'process'>, rows: P
     const { 11: userTicks = 0, 12: systemTicks = 0 } = statFields(pid) ?? [];
     const cpuMs = tickMs * (Number(userTicks) + Number(systemTicks));
     const memoryBytes = at === 0 ? sharedUsageBytes(rows.map((row) => row.pid)) : 0;
-    return { id: `${pid} ${startTime}`, ...owner, cpuMs, diskWaitMs: 0, memoryBytes };
+    const waits = owner.process === 'postgres' && { lockWaits: countLockWaits([pid]) };
+    return { id: `${pid} ${startTime}`, ...owner, cpuMs, diskWaitMs: 0, memoryBytes, ...waits };
   });
 }
 

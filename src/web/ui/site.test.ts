@@ -244,6 +244,13 @@ describe('the page of a service', () => {
     expect(await markup(shopPath)).toMatch(/&lt;img src=x\S* `id`/);
   });
 
+  it('shows that sessions wait for a lock, also without the right to read their queries', async () => {
+    const { text, services } = siteOf([fakeServiceDetail()]);
+    const { details: _, ...view } = fakeTopView();
+    services.top = async () => ({ ...view, services: view.services.map((shop) => ({ ...shop, lockWaits: 3 })) });
+    expect(await text(shopPath)).toContain('3 sessions of shop wait for a lock now');
+  });
+
   const canary = { nodeId: null, code: 'operator', what: 'an operator to resume', seen: '', waitedMs: 0, atMostMs: 0 };
   const seen = 'Continue with: claudecluster services approve shop';
   const approval = { ...canary, code: 'approval', what: 'an operator to approve the one-way upgrade', seen };

@@ -5,6 +5,7 @@ import type { Tree } from '../../client/render/tree.ts';
 import {
   describeLock,
   hostText,
+  lockWaitTexts,
   notableOthers,
   notableRows,
   pageColumns,
@@ -63,8 +64,12 @@ function lockOf(lock: TopDetails['locks'][number], service: string, view: TopVie
 
 function detailsOf(service: string, view: TopView): Tree {
   const { details } = view;
-  if (details === undefined)
-    return html`<p>Pages and queries need the right to read logs. Run <code>claudecluster top ${service}</code> or <code>claudecluster ui</code> on a machine with such a certificate.</p>`;
+  if (details === undefined) {
+    return [
+      lockWaitTexts(view).map((text) => notice('warn', `${text}.`)),
+      html`<p>Pages and queries need the right to read logs. Run <code>claudecluster top ${service}</code> or <code>claudecluster ui</code> on a machine with such a certificate.</p>`,
+    ];
+  }
   const { Query: _query, ...queryFigures } = queryColumns;
   const { 'Running now': _running, ...runningFigures } = runningColumns;
   return [

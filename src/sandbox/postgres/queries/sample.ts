@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { createDisk, writeJsonAtomic } from '../../../base/files.ts';
 import { isCount, readFields } from '../../../base/strict-fields.ts';
-import { asClusterError } from '../../../errors.ts';
+import { asClusterError, ClusterError } from '../../../errors.ts';
 import { type HeldLock, type QuerySession, rowsMax } from '../../../ports/top.ts';
 import type { QuerySample, RecordedQueries } from '../../../services/messages/top.ts';
 import { postgresRoot, superuser } from '../../../services/postgres.ts';
@@ -135,12 +135,15 @@ async function readAdded(state: string, server: Client): Promise<Pick<QuerySampl
 }
 
 /** Throws ClusterError if the database does not answer. Run one at a time. */
-export async function sampleQueries(state: string): Promise<QuerySample> {
-  const server = createClient(state, AbortSignal.timeout(querySampleMs));
+export async function sampleQueries(state: string, timeoutMs = querySampleMs): Promise<QuerySample> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  const server = createClient(state, signal);
+  const errorOf = (thrown: unknown): ClusterError =>
+    signal.aborted ? new ClusterError('unavailable', `no answer within ${timeoutMs / 1_000}s`) : asClusterError(thrown);
   const [activity, added] = await Promise.all([
-    server.sql(unnoticed + sessionsQuery),
+    server.sql(unnoticed + sessionsQuery).catch((thrown: unknown) => Promise.reject(errorOf(thrown))),
     // The locks matter most when the statistics cannot be read.
-    readAdded(state, server).catch((thrown: unknown) => ({ problem: asClusterError(thrown).message })),
+    readAdded(state, server).catch((thrown: unknown) => ({ problem: errorOf(thrown).message })),
   ]);
   const { sessions, used, max }: { sessions: Session[]; used: number; max: number } = JSON.parse(activity);
   return { ...judgeSessions(sessions), ...(used >= crowdedShare * max && { connections: { used, max } }), ...added };
