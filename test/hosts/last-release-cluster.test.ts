@@ -1,14 +1,16 @@
 /**
  * The client of the last release sets up three servers and deploys to them. Under requests, its user upgrades with this
- * client, returns, and tries a bad update. A pipeline keeps the old client. Each test continues from the one before.
+ * client, returns, tries a bad update, and lets an agent update. A pipeline keeps the old client. Each test continues
+ * from the one before.
  */
 import { copyFileSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
 import type { ScheduleView } from '../../src/deploy/service-api.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
+import { connectAgent } from '../versions/support/agent.ts';
 import { clientOf, packageOf } from '../versions/support/build.ts';
 import { lastRelease } from '../versions/support/select-releases.ts';
 import { installedOn, statusOf, waitUntilHealthy } from './support/cluster.ts';
@@ -140,6 +142,25 @@ describe(`three servers of ${from} with a domain, a worker, a schedule and a bui
       await expectServed(await deploy(client));
     });
     expect(daemons()).toEqual([expect.not.stringMatching(olderDaemon)]);
+  });
+
+  it(`one MCP call without arguments updates all hosts from ${from}, and loses no request`, async () => {
+    await underRequests(() => client('update', olderDaemon, '--yes'));
+    await waitUntilHealthy(host1, 3);
+    expect(daemons()).toEqual([olderDaemon]);
+    const before = await processes();
+    const server = ['claudecluster', 'mcp', '--release', '/packages/this-release.tar.gz', '--yes'];
+    const agent = await connectAgent(laptop.command(server));
+    onTestFinished(agent.close);
+    await underRequests(async () => {
+      expect(await agent.call('initiate_rolling_update')).toMatchObject({ outcome: 'committed' });
+      await waitForState(host1, 'shop', 'healthy');
+    });
+    const progress = agent.progress.join('\n');
+    process.stdout.write(`${progress}\n`);
+    for (const { name } of fleet.hosts) expect(progress).toContain(`${name}: stable, committed`);
+    expect(daemons()).toEqual([JSON.parse(await client('version', '--json')).buildHash]);
+    expect(await processes()).toEqual(before);
   });
 
   it('the schedule has missed no run and continues, and no unit has failed', async () => {

@@ -1,12 +1,14 @@
 /**
- * The client of the last release sets up a server with a shop and its layers, databases, snapshots, a static site and an
- * image. Its user upgrades while visitors place orders, returns and upgrades again, replaces the server, and later loses
- * it. Each test continues from the one before. last-release-cluster.test.ts has several servers.
+ * The client of the last release sets up a server with a shop and its layers, native modules, databases, snapshots, a
+ * static site and an image. Its user upgrades while visitors place orders, turns rounds on, returns and upgrades again,
+ * replaces the server, and later loses it. Each test continues from the one before. last-release-cluster.test.ts has
+ * several servers.
  */
-import { copyFileSync, cpSync, readdirSync } from 'node:fs';
+import { copyFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ServiceView } from '../../src/deploy/service-api.ts';
+import { roundsOf, untilCovered, untilWallClock } from '../apps/support/rounds-site.ts';
 import { listImageFiles, sql as psql } from '../support/image-shop.ts';
 import { patience } from '../support/patience.ts';
 import { type Bucket, startBucket } from '../support/s3.ts';
@@ -15,7 +17,7 @@ import { clientOf, packageOf } from '../versions/support/build.ts';
 import { lastRelease } from '../versions/support/select-releases.ts';
 import { installedOn, state } from './support/cluster.ts';
 import { offerPackages } from './support/debian-archive.ts';
-import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
+import { expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
 import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts';
@@ -24,13 +26,14 @@ import { type Mirror, startMirror } from './support/mirror.ts';
 import { architecture } from './support/packages.ts';
 import { bootingAgain } from './support/reboots.ts';
 import { pointAt, rolesSeenBy } from './support/retiring.ts';
-import { type App, listServices, waitForState, writeApp } from './support/services.ts';
+import { type App, listServices, waitForState } from './support/services.ts';
 import type { Tally } from './support/traffic.ts';
 import {
   type Edition,
   lodashOf,
   redis,
   scriptOf,
+  writeAdmin,
   writeBlog,
   writeNotes,
   writeShop,
@@ -42,6 +45,7 @@ const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 1
 const release = lastRelease();
 const [from = ''] = release.name.split('-');
 const login = 'ann:tulip-meadow';
+const withSnapshots = ['shop', 'notes'] as const;
 
 let fleet: Fleet;
 let laptop: Laptop;
@@ -60,11 +64,13 @@ let releasedByOlder: Awaited<ReturnType<typeof readReleases>>;
 /** The number of writes that visitors saw succeed. */
 const acknowledged = { shop: 0, notes: 0 };
 const savedByOlder = { shop: { id: '', acknowledged: 0 }, notes: { id: '', acknowledged: 0 } };
+/** A minute since 1970 on the upgraded server, and the writes before it. */
+let chosen: { minute: number; acknowledged: typeof acknowledged; orders: string };
 
 async function setUp(): Promise<void> {
   const archive = await clientOf(release);
   const olderPackage = await packageOf(release, architecture());
-  ({ fleet, laptop } = await startWithLaptop(3, { privateNetworks: true }));
+  ({ fleet, laptop } = await startWithLaptop(4, { privateNetworks: true }));
   bucket = await startBucket(fleet);
   host = fleet.hosts[0] as Host;
   for (const one of fleet.hosts) await offerPackages(one, ['postgresql', 'redis-server']);
@@ -104,7 +110,7 @@ async function setUpNotes(): Promise<void> {
   await saveFirstSnapshot('notes');
   releasedByOlder = await readReleases();
   expect(releasedByOlder).toMatchObject({
-    shop: { form: 'layered', lodash: lodashOf[1], files: expect.stringMatching(/^[0-9a-f]{64} /) },
+    shop: { form: 'layered', lodash: lodashOf[1], native: '24', files: expect.stringMatching(/^[0-9a-f]{64} /) },
     notes: { mountPoint: [], files: expect.stringContaining('/usr/share/shop/7\n'), data: 'files/photo ann\n' },
   });
   expect(
@@ -113,12 +119,9 @@ async function setUpNotes(): Promise<void> {
   ).toEqual([2, 1]);
 }
 
-/** Adds a service with Redis, a route and `access`, and a reboot schedule. */
+/** Adds a service with a native module, Redis, a route and `access`, and a reboot schedule. */
 async function setUpAdmin(): Promise<void> {
-  const fields = { redis: true, routes: { '/token': 'shop' }, access: { password: 'LOGIN' } };
-  admin = writeApp(host, behindProxy('admin.test', { manifest: fields }));
-  cpSync(join(host.root, admin.dir), join(laptop.home, 'admin'), { recursive: true });
-  await laptop.own();
+  admin = await writeAdmin(laptop, host);
   await type(`cd ../admin; claudecluster setup --yes; printf ${login} | claudecluster secrets set admin LOGIN --yes`);
   await type(`claudecluster deploy ../admin --yes; claudecluster run admin -- sh -c '${redis} SET kept rose'`);
   await type('claudecluster nodes reboot --if-needed --at "0 4 29 2 *" --accept-downtime --yes');
@@ -127,12 +130,13 @@ async function setUpAdmin(): Promise<void> {
   storedByOlder = await readStored();
   expect(storedByOlder).toMatchObject({
     pages: [expect.stringMatching(/^HTTP\S+ 401/), `admin ${admin.version}`, 'tulip'],
+    native: '24',
     redis: expect.stringMatching(/^redis:.*\nrose\n$/),
     schedule: { at: '0 4 29 2 *', ifNeeded: true },
   });
 }
 
-describe(`a server of ${from} with a database, snapshots and a static site`, { timeout: timeoutMs }, () => {
+describe(`a server of ${from} with native modules, an image, databases and snapshots`, { timeout: timeoutMs }, () => {
   beforeAll(async () => {
     await setUp();
     await setUpAdmin();
@@ -169,9 +173,10 @@ describe(`a server of ${from} with a database, snapshots and a static site`, { t
     await expectIntact();
   });
 
+  it('gets rounds from `snapshots setup`, without a failed request or a restart of a database', expectRounds);
   it(`returns to the release and the package of ${from}, and upgrades again, without a failed request`, expectReturn);
 
-  it('keeps its Redis, passwords, route, `access` and reboot schedule, also through a reboot', expectStoredKept);
+  it('keeps its native module, Redis, passwords, route, `access` and schedule through a reboot', expectStoredKept);
 
   it(`deploys both services, and rolls them back to the releases of ${from}, without a failed request`, async () => {
     const newer = await writeProjects(2);
@@ -187,27 +192,89 @@ describe(`a server of ${from} with a database, snapshots and a static site`, { t
   });
 
   it(`deploys the image with \`image.port\`, and rolls it back to ${from} without a failed request`, expectImagePort);
+  it('still makes rounds, which cover a chosen minute between two orders', chooseMinute);
   it(`moves the releases of ${from} to a new server, and loses no request, row or job`, expectMove);
   it('runs all services on the new server after the old one is removed', expectRemoval);
+  it('returns to the chosen minute on a bare server, with exactly the rows of that time', expectChosenMinute);
 
   it(`returns on a bare server from the snapshots and the restore files that ${from} wrote`, async () => {
-    await host.cutPower();
-    host = fleet.hosts.at(-1) as Host;
-    await type(`rm -r ~/.config/claudecluster ~/*/*; claudecluster setup root@${host.name} --yes`);
-    for (const name of ['shop', 'notes'] as const) {
+    await replaceLostServer();
+    for (const name of withSnapshots) {
       await type(`claudecluster snapshots restore ${name} ${savedByOlder[name].id} --from ~/${name}.restore --yes`);
       acknowledged[name] = savedByOlder[name].acknowledged;
     }
-    shop = await localSite(host, 'shop.test');
-    notes = { ...shop, domain: 'notes.test' };
-    await waitForSite(host, shop, older);
-    await waitForNotes();
+    await waitForRestoredSites();
     await type('claudecluster snapshots resume shop');
     expect(await sql('SELECT count(*), inet_client_addr() FROM orders')).toBe(`${acknowledged.shop}|127.0.0.1`);
     await withWrites(() => type('claudecluster snapshots save shop'));
     await expectIntact();
   });
 });
+
+async function expectRounds(): Promise<void> {
+  const units = ['postgres@shop', 'postgres@notes', 'redis@shop'].map((unit) => `claudecluster-${unit}.service`);
+  const starts = (): Promise<string> => host.ok(['systemctl', 'show', '--value', '--property=InvocationID', ...units]);
+  const partsOf = async (name: string): Promise<string[]> => Object.keys((await roundsOf(laptop, name)).parts).sort();
+  const before = await starts();
+  expect(before.match(/\w{32}/g)).toHaveLength(units.length);
+  await withVisitors(async () => {
+    for (const name of withSnapshots) await type(`claudecluster snapshots setup ${name} --yes`);
+    await untilCovered(laptop, withSnapshots, Date.now());
+  });
+  expect(await partsOf('shop')).toEqual(['files', 'log', 'redis']);
+  expect(await partsOf('notes')).toEqual(['files', 'log', 'sqlite']);
+  expect(await starts()).toBe(before);
+  await expectIntact();
+}
+
+/** SQLite returns to the last round before a moment, so a round lies between the last write and the minute. */
+async function chooseMinute(): Promise<void> {
+  await untilCovered(laptop, withSnapshots, Date.now());
+  const minute = thisMinute() + 1;
+  chosen = { minute, acknowledged: { ...acknowledged }, orders: await sql(listOrders) };
+  await untilWallClock(minute * 60_000);
+  await withWrites(() => untilCovered(laptop, withSnapshots, Date.now()));
+  await expectIntact();
+}
+
+async function expectChosenMinute(): Promise<void> {
+  await replaceLostServer();
+  const at = new Date(chosen.minute * 60_000).toISOString().slice(0, 16).replace('T', ' ');
+  for (const name of withSnapshots)
+    await type(`claudecluster snapshots restore ${name} --at '${at}' --from ~/${name}.restore --yes`);
+  await waitForRestoredSites();
+  expect(await sql(listOrders)).toBe(chosen.orders);
+  expect(await lastScheduledMinute()).toBe(chosen.minute - 1);
+  Object.assign(acknowledged, chosen.acknowledged);
+  await expectImageAndLayers(notes as Site);
+
+  // Files come from the next round, so they have the receipt of every row, and those of some later orders.
+  const orders = chosen.orders.split('\n');
+  expect(orders).toHaveLength(acknowledged.shop);
+  expect((await fetchFrom(host, shop, '/receipts')).split('\n')).toEqual(expect.arrayContaining(orders));
+
+  await type('claudecluster snapshots resume shop');
+  await withWrites(() => type('claudecluster snapshots save shop'));
+  expect(await sql('SELECT count(*) FROM orders')).toBe(`${acknowledged.shop}`);
+  await eventually(() => sql('TABLE orders EXCEPT TABLE shipped')).toBe('');
+}
+
+const listOrders = 'SELECT id FROM orders ORDER BY id';
+
+/** Cuts the power, and sets up the next host. The laptop keeps only its client and the restore files. */
+async function replaceLostServer(): Promise<void> {
+  await host.cutPower();
+  host = fleet.hosts[fleet.hosts.indexOf(host) + 1] as Host;
+  await type(`rm -rf ~/.config/claudecluster ~/*/*; claudecluster setup root@${host.name} --yes`);
+}
+
+/** A new cluster has its own CA. */
+async function waitForRestoredSites(): Promise<void> {
+  shop = await localSite(host, 'shop.test');
+  notes = { ...shop, domain: 'notes.test' };
+  await waitForSite(host, shop, older);
+  await waitForNotes();
+}
 
 async function expectReturn(): Promise<void> {
   await withVisitors(async () => {
@@ -321,6 +388,7 @@ async function readStored() {
   const [refusal] = (await visitAdmin('/token', '--include')).split('\r');
   return {
     pages: [refusal, await visitAdmin('/', '--user', login), await visitAdmin('/token', '--user', login)],
+    native: await visitAdmin('/native', '--user', login),
     redis: await type(`claudecluster run admin -- sh -c 'printenv REDIS_URL; ${redis} GET kept'`),
     database: await type('claudecluster run shop -- printenv DATABASE_URL'),
     schedule: JSON.parse(await type('claudecluster status --json')).rebootSchedule,
@@ -393,6 +461,7 @@ async function readReleases() {
       release: releaseOn(host, 'shop'),
       form: formOf(host, 'shop'),
       lodash: await fetchFrom(host, shop, '/lodash'),
+      native: await fetchFrom(host, shop, '/native'),
       files: await runIn(
         'shop',
         'find node_modules -type f | sort | xargs sha256sum "$(which node)" | cut -c -64 | sha256sum',

@@ -44,10 +44,6 @@ export async function startRoundsSite(hostCount: number): Promise<RoundsSite> {
     expect(code, stdout).toBe(exitCode);
     return stdout;
   };
-  const roundsOf = async (service: Service): Promise<HostRounds> => {
-    const { stdout } = await laptop.run(['claudecluster', 'snapshots', 'status', service, '--json']);
-    return JSON.parse(stdout).snapshots.hosts[0].rounds;
-  };
   const diskOf = ({ root }: Host, name: string): string => join(dirname(root), name);
 
   for (const host of [laptop.machine, ...fleet.hosts]) await host.ok(['systemctl', 'disable', '--now', 'postgresql']);
@@ -66,12 +62,8 @@ export async function startRoundsSite(hostCount: number): Promise<RoundsSite> {
     bucket,
     random: createRandom(seed),
     type,
-    roundsOf,
-    async untilCovered(atMs) {
-      const isCovered = async (service: Service): Promise<boolean> =>
-        (await roundsOf(service)).spans.some(({ to }) => Date.parse(to) >= atMs);
-      for (const service of services) await waitFor(`a round of ${service}`, () => isCovered(service), slowly);
-    },
+    roundsOf: (service) => roundsOf(laptop, service),
+    untilCovered: (atMs) => untilCovered(laptop, services, atMs),
     async reinstall(host) {
       await host.stop();
       for (const name of ['upper', 'work']) rmSync(diskOf(host, name), { recursive: true });
@@ -79,6 +71,19 @@ export async function startRoundsSite(hostCount: number): Promise<RoundsSite> {
       await host.boot();
     },
   };
+}
+
+/** The rounds of the service's first host. */
+export async function roundsOf(laptop: Laptop, service: string): Promise<HostRounds> {
+  const { stdout } = await laptop.run(['claudecluster', 'snapshots', 'status', service, '--json']);
+  return JSON.parse(stdout).snapshots.hosts[0].rounds;
+}
+
+/** Waits until these services can be restored to this time of the wall clock. */
+export async function untilCovered(laptop: Laptop, names: readonly string[], atMs: number): Promise<void> {
+  const isCovered = async (service: string): Promise<boolean> =>
+    (await roundsOf(laptop, service)).spans.some(({ to }) => Date.parse(to) >= atMs);
+  for (const service of names) await waitFor(`a round of ${service}`, () => isCovered(service), slowly);
 }
 
 /** The passing of real time is what these tests examine. */

@@ -1,4 +1,4 @@
-/** The projects that last-release.test.ts deploys from its laptop. Each has two editions. */
+/** The projects that last-release.test.ts deploys from its laptop. All but `admin` have two editions. */
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { layerEntriesMin } from '../../../src/release/choose-layers.ts';
@@ -9,7 +9,8 @@ import { behindProxy } from './domains.ts';
 import type { Host } from './host.ts';
 import type { Laptop } from './laptop.ts';
 import type { Mirror } from './mirror.ts';
-import { type App, writeApp } from './services.ts';
+import { nativeAddon } from './native-addon.ts';
+import { type App, type AppOptions, writeApp } from './services.ts';
 
 export type Edition = 1 | 2;
 
@@ -69,14 +70,38 @@ const last = `
     }));
   });`;
 
+/** The application starts only on Node.js 24, and answers /native with the version that its module was built for. */
+const loadNativeModule = `
+  const native = { exports: {} };
+  process.dlopen(native, 'native/addon.node');
+  const [others] = server.listeners('request');
+  server.off('request', others).on('request', (request, response) =>
+    request.url === '/native' ? response.end(String(native.exports.builtFor)) : others(request, response));`;
+
+/** Writes the Node.js example with a native module into the directory of its name on the laptop. */
+async function writeNativeApp(laptop: Laptop, host: Host, domain: string, options: AppOptions): Promise<App> {
+  const app = writeApp(host, behindProxy(domain, { ...options, last: [options.last, loadNativeModule].join('\n') }));
+  const dir = join(laptop.home, app.name);
+  cpSync(join(host.root, app.dir), dir, { recursive: true });
+  cpSync(await nativeAddon(24), join(dir, 'native/addon.node'));
+  return app;
+}
+
+/** It has no build, so its native module needs the Node.js of the package. */
+export async function writeAdmin(laptop: Laptop, host: Host): Promise<App> {
+  const fields = { redis: true, routes: { '/token': 'shop' }, access: { password: 'LOGIN' } };
+  const app = await writeNativeApp(laptop, host, 'admin.test', { manifest: fields });
+  await laptop.own();
+  return app;
+}
+
 /** lodash has enough files for a layer. The editions differ in it, so a rollback needs the older layer. */
 export const lodashOf = { 1: '4.17.20', 2: '4.17.21' };
 
 /** The host installs Node.js and lodash from the mirror. */
 export async function writeShop(laptop: Laptop, host: Host, edition: Edition, mirror: Mirror): Promise<App> {
-  const app = writeApp(host, behindProxy('shop.test', { manifest, last }));
+  const app = await writeNativeApp(laptop, host, 'shop.test', { manifest, last });
   const dir = join(laptop.home, 'shop');
-  cpSync(join(host.root, app.dir), dir, { recursive: true });
   writeFileSync(join(dir, 'worker.sh'), worker);
   await addLodash(dir, lodashOf[edition], mirror);
   await laptop.own();
