@@ -13,6 +13,7 @@ import { backupFile, caFile, contentFile, layeredDir, viewerFile } from './froze
 import { fill } from './frozen/fill.ts';
 import { inside, startMachine } from './frozen/machine.ts';
 import { since } from './frozen/projects.ts';
+import { readRecords, shareTrials } from './frozen/records.ts';
 import { buildOf } from './support/build.ts';
 import { releaseNamed } from './support/select-releases.ts';
 
@@ -27,6 +28,11 @@ await using machine = await startMachine(needsNode24 ? await nodeFor('amd64', 24
 const top = machine.outside(inside.top);
 cpSync(build.dir, machine.outside(inside.build), { recursive: true });
 const content = await fill(machine);
+if (content.protocol >= since.records) {
+  const source = await extractSource(release);
+  await shareTrials(machine, source);
+  content.records = await readRecords(machine, source);
+}
 writeFileSync(machine.outside(contentFile), JSON.stringify(content, null, 1));
 if (content.protocol >= since.images) {
   const program = join(repoRoot, 'test/versions/frozen/store-layers.ts');

@@ -13,6 +13,8 @@ const changing = [
   /\/tidy\/(totals\/succeeded|lastSuccessAt)$/,
   /^\/services show shop\/0\/schedules\/tidy\/runs$/,
   /^\/notify list\/0\/\w+\/after$/,
+  // A condition's code and values are compared, and its wording may change.
+  /\/conditions\/[^/]+\/(summary|detail|next)$/,
   // Each daemon makes backups.
   /^\/status\/0\/backup$/,
   // A fixture has no builds of claudecluster.
@@ -25,10 +27,13 @@ const isObject = (value: unknown): value is Record<string, unknown> => typeof va
 const isUnusedBuild = (value: unknown): boolean =>
   isObject(value) && value.committed === false && value.quarantine === null;
 
+const conditionKeyOf = (value: unknown): string | undefined =>
+  isObject(value) && 'severity' in value ? [value.code, value.service, value.nodeIds].join(' ') : undefined;
+
 /** A list may get further entries, so an entry with an identity is found by that. */
 function byKey(value: Record<string, unknown>): Record<string, unknown> {
   if (!Array.isArray(value)) return value;
-  const keys = value.map((one) => one?.id ?? one?.buildHash ?? one?.name ?? one?.nodeId);
+  const keys = value.map((one) => one?.id ?? one?.buildHash ?? one?.name ?? one?.nodeId ?? conditionKeyOf(one));
   const areUnique = new Set(keys).size === keys.length && !keys.includes(undefined);
   return Object.fromEntries(value.map((one, index) => [areUnique ? keys[index] : index, one]));
 }

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import type { ServiceDetail } from '../../../src/deploy/service-api.ts';
 import { inside, type Machine } from './machine.ts';
 import { login, since } from './projects.ts';
+import type { Records } from './records.ts';
 
 /** content.json of a fixture. */
 export interface Content {
@@ -14,8 +15,14 @@ export interface Content {
   /** The page of `shop` when its snapshot was saved, and before its restore. */
   saved?: string;
   replaced?: string;
+  /** The ID of that snapshot, and a moment between two rounds with the page of that time. */
+  snapshotId?: string;
+  moment?: { at: string; page: string };
+  records?: Records;
 }
 
+/** The directory from which a project is deployed. */
+export const project = `${inside.top}/project`;
 export const contentFile = `${inside.top}/content.json`;
 export const backupFile = `${inside.top}/backup.db`;
 export const caFile = `${inside.top}/domains-ca.pem`;
@@ -25,7 +32,13 @@ export const viewerFile = `${inside.top}/ann.yaml`;
 export const layeredDir = `${inside.top}/layered`;
 
 export const servicesOf = (protocol: number): string[] =>
-  Object.entries({ shop: since.services, notes: since.domains, api: since.redis, kiosk: since.images })
+  Object.entries({
+    shop: since.services,
+    notes: since.domains,
+    api: since.redis,
+    kiosk: since.images,
+    ledger: since.localCopies,
+  })
     .filter(([, first]) => protocol >= first)
     .map(([name]) => name);
 
@@ -58,6 +71,12 @@ async function get(machine: Machine, url: string, user = ['--user', login]): Pro
 export const visit = async (machine: Machine, name: string, path = '/'): Promise<string> =>
   get(machine, (await urlOf(machine, name)) + path);
 
+/** The image has no shell, so this runs a script of the machine in the working directory of its process. */
+export function runInKiosk(machine: Machine, script: string): Promise<string> {
+  const enter = 'cd "$(dirname "$(grep -slx wait /proc/[0-9]*/comm | head -n 1)")/cwd"';
+  return machine.run(['sh', '-ec', `${enter}; ${script}`]);
+}
+
 export async function readPages(machine: Machine, protocol: number): Promise<Content['pages']> {
   if (protocol < since.services) return {};
   const shop = await urlOf(machine, 'shop');
@@ -68,5 +87,7 @@ export async function readPages(machine: Machine, protocol: number): Promise<Con
     pages['shop/api'] = await get(machine, `${shop}/api`);
     pages['shop/ without a login'] = (await get(machine, shop, [])).slice(-3);
   }
+  if (protocol >= since.overlays) pages.kiosk = await runInKiosk(machine, 'cat receipts/first drafts/first');
+  if (protocol >= since.localCopies) pages['ledger/'] = await visit(machine, 'ledger');
   return pages;
 }

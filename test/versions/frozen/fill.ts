@@ -1,14 +1,17 @@
 /** Makes a release store a little of everything that it knows, with its own commands. */
 import { appendFileSync, cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { HostRounds } from '../../../src/deploy/snapshots/api.ts';
 import { hashTree } from '../../../src/release/tree-hash.js';
 import { readVersion } from '../../support/builds.ts';
 import { waitFor } from '../../support/wait.ts';
 import {
   backupFile,
   type Content,
+  project,
   readPages,
   readReport,
+  runInKiosk,
   servicesOf,
   showService,
   trustDomains,
@@ -16,9 +19,19 @@ import {
   visit,
 } from './content.ts';
 import { asVoter, inside, type Machine } from './machine.ts';
-import { login, rarely, since, writeApi, writeKiosk, writeNotes, writeShop } from './projects.ts';
+import {
+  login,
+  rarely,
+  redis,
+  since,
+  writeApi,
+  writeKiosk,
+  writeLedger,
+  writeNotes,
+  writeQueue,
+  writeShop,
+} from './projects.ts';
 
-const project = `${inside.top}/project`;
 const eventually = <T>(what: string, condition: Parameters<typeof waitFor<T>>[1]): Promise<T> =>
   waitFor(what, condition, { timeoutMs: 180_000, everyMs: 1_000 });
 
@@ -46,7 +59,11 @@ export async function fill(machine: Machine): Promise<Content> {
   await runUpdates(machine);
   if (protocol >= since.backups) await addPeople(machine);
   if (protocol >= since.services) await deployServices(machine, protocol);
-  const ofSnapshots = protocol >= since.snapshots && (await saveAndRestore(machine));
+  if (protocol >= since.overlays) await fillOverlays(machine);
+  if (protocol >= since.localCopies) await migrateLedger(machine);
+  if (protocol >= since.leftovers) await removeQueue(machine);
+  const ofSnapshots = protocol >= since.snapshots && (await saveAndRestore(machine, protocol));
+  const ofRounds = protocol >= since.rounds && (await makeRounds(machine));
   if (protocol >= since.moves) await machine.cli('services move notes --to w1 --yes --accept-downtime');
   if (protocol >= since.redis) await scheduleReboots(machine);
 
@@ -55,7 +72,7 @@ export async function fill(machine: Machine): Promise<Content> {
   const pages = await readPages(machine, protocol);
   await saveBackup(machine, protocol);
   await machine.cli(`dev down --dir ${inside.cluster}`);
-  return { protocol, reports, pages, ...ofSnapshots };
+  return { protocol, reports, pages, ...ofSnapshots, ...ofRounds };
 }
 
 /** One update is committed. The other one is rolled back, and its release is quarantined. */
@@ -84,27 +101,58 @@ async function addPeople(machine: Machine): Promise<void> {
   await machine.cli('notify add chat https://127.0.0.1:8443/hook --only backup.failed');
 }
 
+async function deploy(machine: Machine, write: (dir: string) => void, version = '1.0.0', code = 0): Promise<void> {
+  write(machine.outside(project));
+  await machine.cli(`deploy ${project} --version ${version} --yes`, { code });
+}
+
 /** `shop` gets two releases and a blocked one. */
 async function deployServices(machine: Machine, protocol: number): Promise<void> {
-  const deploy = async (write: (dir: string) => void, version = '1.0.0', code = 0): Promise<void> => {
-    write(machine.outside(project));
-    await machine.cli(`deploy ${project} --version ${version} --yes`, { code });
-  };
   await machine.cli('nodes label w1 zone=b');
   appendFileSync(machine.outside(`${inside.top}/shop.env`), `TOKEN=hunter2\nLOGIN=${login}\n`);
   await machine.cli(`secrets set shop --from ${inside.top}/shop.env --yes`);
-  if (protocol >= since.redis) await deploy(writeApi);
-  if (protocol >= since.images) await deploy(writeKiosk);
-  if (protocol >= since.domains) await deploy((dir) => writeNotes(dir, protocol));
-  await deploy((dir) => writeShop(dir, protocol, '1.0.0'));
-  await deploy((dir) => writeShop(dir, protocol, '1.1.0', true), '1.1.0', 4);
-  await deploy((dir) => writeShop(dir, protocol, '2.0.0'), '2.0.0');
+  if (protocol >= since.redis) await deploy(machine, writeApi);
+  if (protocol >= since.images) await deploy(machine, writeKiosk);
+  if (protocol >= since.domains) await deploy(machine, (dir) => writeNotes(dir, protocol));
+  await deploy(machine, (dir) => writeShop(dir, protocol, '1.0.0'));
+  await deploy(machine, (dir) => writeShop(dir, protocol, '1.1.0', true), '1.1.0', 4);
+  await deploy(machine, (dir) => writeShop(dir, protocol, '2.0.0'), '2.0.0');
   if (protocol >= since.domains) {
     await machine.cli('jobs run shop tidy');
     await trustDomains(machine);
     await add(machine, 'notes', 'note');
   }
   await add(machine, 'shop', 'first');
+}
+
+/** The overlay gets two directories. A deployment takes the receipts into `data`, and the drafts stay. */
+async function fillOverlays(machine: Machine): Promise<void> {
+  // The files of a start are no data, so the writes continue until a deployment would be refused for them.
+  const writeData = (name: string, nextData: string[]): Promise<unknown> =>
+    eventually(`data in ${name}`, async () => {
+      await runInKiosk(machine, `mkdir -p ${name}; echo in ${name} > ${name}/first`);
+      // The further line makes it another release.
+      writeKiosk(machine.outside(project), [...nextData, '/var/lib/other']);
+      return (await machine.cli(`deploy ${project} --dry-run`, { code: 3 })).stdout.includes(name);
+    });
+  await writeData('receipts', []);
+  await deploy(machine, (dir) => writeKiosk(dir, ['receipts']), '2.0.0');
+  await writeData('drafts', ['receipts']);
+  const hasCondition = async (): Promise<boolean> =>
+    JSON.stringify(await showService(machine, 'kiosk')).includes('service.data-in-overlay');
+  await eventually('the condition of kiosk', hasCondition);
+}
+
+/** The second migration leaves a local copy. */
+async function migrateLedger(machine: Machine): Promise<void> {
+  for (const version of ['1.0.0', '2.0.0']) await deploy(machine, (dir) => writeLedger(dir, version), version);
+}
+
+/** The removed service leaves its definition and its Redis. */
+async function removeQueue(machine: Machine): Promise<void> {
+  await deploy(machine, writeQueue);
+  await machine.cli('run queue -- sh -c', { more: [`${redis} SET kept rose`] });
+  await machine.cli('services remove queue --yes');
 }
 
 /** Returns the service's page with the new row. */
@@ -114,10 +162,12 @@ async function add(machine: Machine, name: string, row: string): Promise<string>
 }
 
 /** The restore leaves replaced data behind, and the last row tells the present data from both other states. */
-async function saveAndRestore(machine: Machine): Promise<Pick<Content, 'saved' | 'replaced'>> {
+async function saveAndRestore(machine: Machine, protocol: number): Promise<Pick<Content, 'saved' | 'replaced'>> {
+  // Rounds begin later. After the restore they would save a second base, which is half of a fixture's size.
+  const withoutRounds = protocol >= since.rounds ? ['--every', 'off'] : [];
   await machine.cli(
     `snapshots setup shop --yes --repository ${inside.repository} --restore-file ${inside.restoreFile} --at`,
-    { more: [rarely] },
+    { more: [rarely, ...withoutRounds] },
   );
   const saved = await visit(machine, 'shop');
   await machine.cli('snapshots save shop --yes');
@@ -125,6 +175,28 @@ async function saveAndRestore(machine: Machine): Promise<Pick<Content, 'saved' |
   await machine.cli('snapshots restore shop --yes');
   await add(machine, 'shop', 'last');
   return { saved, replaced };
+}
+
+/** The moment has a row that only the log of PostgreSQL brings back. Rounds save Redis seldom, so that lacks the row. */
+async function makeRounds(machine: Machine): Promise<Pick<Content, 'snapshotId' | 'moment'>> {
+  await machine.cli('snapshots setup shop --every 10s --yes');
+  await waitForRound(machine);
+  const redisLine = /^redis .*$/m;
+  const [earlierRedis = ''] = redisLine.exec(await visit(machine, 'shop')) ?? [];
+  const page = (await add(machine, 'shop', 'round')).replace(redisLine, earlierRedis);
+  const [list] = (await readReport(machine, 'snapshots list shop')) as [{ snapshots: [{ id: string }] }];
+  return { snapshotId: list.snapshots[0].id, moment: { at: await waitForRound(machine), page } };
+}
+
+/** Waits until the rounds of `shop` cover the present, and returns that time. */
+async function waitForRound(machine: Machine): Promise<string> {
+  const now = new Date().toISOString();
+  await eventually('a round', async () => {
+    const [status] = await readReport(machine, 'snapshots status shop');
+    const { hosts } = (status as { snapshots: { hosts: { rounds?: HostRounds }[] } }).snapshots;
+    return hosts[0]?.rounds?.spans.some(({ to }) => to >= now);
+  });
+  return now;
 }
 
 /** A local node refuses to reboot, so a schedule is accepted only while its node cannot be asked. */
@@ -161,6 +233,8 @@ async function listCommands(machine: Machine, protocol: number): Promise<string[
     commands.push('nodes list', 'secrets list shop', ...(await history(' --service shop')));
   if (protocol >= since.domains) commands.push('domains', 'jobs shop');
   if (protocol >= since.snapshots) commands.push('snapshots list shop', 'snapshots status shop');
+  if (protocol >= since.localCopies) commands.push('snapshots list ledger');
+  if (protocol >= since.leftovers) commands.push('snapshots discard queue --dry-run');
   return [...new Set(commands)];
 }
 

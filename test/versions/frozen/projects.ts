@@ -13,6 +13,11 @@ export const since = {
   redis: 6,
   images: 7,
   moves: 8,
+  rounds: 9,
+  overlays: 9,
+  localCopies: 9,
+  leftovers: 9,
+  records: 9,
 };
 
 export const login = 'ann:tulip-meadow';
@@ -39,7 +44,7 @@ require('node:http').createServer((request, response) => {
 }).listen(process.env.PORT, '127.0.0.1');
 `;
 
-const redis = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
+export const redis = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
 
 function pageOf(protocol: number, version: string): string {
   const lines = [
@@ -112,6 +117,24 @@ export function writeNotes(dir: string, protocol: number): void {
   writeProject(dir, manifest, { 'server.cjs': server, 'page.sh': page });
 }
 
+/** It has SQLite and no snapshots, so its host copies the database before the migration, which adds the version. */
+export function writeLedger(dir: string, version: string): void {
+  const open = "const db = new (require('node:sqlite').DatabaseSync)('var/ledger.db');";
+  const proxy = { domain: 'ledger.localhost', publicPorts: [], requestTimeout: '10m' };
+  const manifest = { ...common, ...proxy, name: 'ledger', data: ['var'], releaseCommand: 'node migrate.cjs' };
+  writeProject(dir, manifest, {
+    'server.cjs': server,
+    'migrate.cjs': `${open} db.exec("CREATE TABLE IF NOT EXISTS versions (name); INSERT INTO versions VALUES ('${version}')");`,
+    'list.cjs': `${open} console.log(...db.prepare('SELECT name FROM versions').all().map(({ name }) => name));`,
+    'page.sh': `echo ledger ${version} migrated $(node --no-warnings list.cjs)`,
+  });
+}
+
+/** Its Redis outlives its removal. */
+export function writeQueue(dir: string): void {
+  writeProject(dir, { ...common, name: 'queue', run: 'sleep infinity', health: undefined, redis: true });
+}
+
 /** The smallest shell would be larger than all the rest of a fixture, so the image's only program just waits. */
 export function kioskImage(files: Record<string, string> = {}): TestImage {
   const source = '.globl _start\n_start: mov $34, %eax\nsyscall\njmp _start\n';
@@ -126,8 +149,10 @@ export function kioskImage(files: Record<string, string> = {}): TestImage {
   return { layers: [layer, files], config: { Cmd: ['/bin/wait'], WorkingDir: '/app' } };
 }
 
-export function writeKiosk(dir: string): void {
-  const fields = { run: undefined, health: undefined, image: { archive: 'kiosk.tar' }, data: ['/var/lib/kiosk'] };
+/** `moreData` are further lines of `data`. */
+export function writeKiosk(dir: string, moreData: string[] = []): void {
+  const data = ['/var/lib/kiosk', ...moreData];
+  const fields = { run: undefined, health: undefined, image: { archive: 'kiosk.tar' }, data };
   writeProject(dir, { ...common, ...fields, name: 'kiosk' });
   writeImage(join(dir, 'kiosk.tar'), kioskImage());
 }
