@@ -149,6 +149,8 @@ describe(`three servers of ${from} with a domain, a worker, a schedule and a bui
     await waitUntilHealthy(host1, 3);
     expect(daemons()).toEqual([olderDaemon]);
     const before = await processes();
+    // Unlike `setup`, an update to a local release needs rsync on the laptop.
+    copyFileSync(join(host1.root, 'usr/bin/rsync'), join(laptop.machine.root, 'usr/bin/rsync'));
     const server = ['claudecluster', 'mcp', '--release', '/packages/this-release.tar.gz', '--yes'];
     const agent = await connectAgent(laptop.command(server));
     onTestFinished(agent.close);
