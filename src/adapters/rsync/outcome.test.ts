@@ -55,6 +55,14 @@ describe('the result of rsync', () => {
     });
   });
 
+  it('advises to install rsync if nice has not found it', () => {
+    const seen = "nice: 'rsync': No such file or directory";
+    expect(failureOf(ended(127, `${seen}\n`))).toMatchObject({
+      code: 'transfer-failed',
+      detail: { seen, next: 'install rsync on this host' },
+    });
+  });
+
   it("is the other end's error if it sent one", () => {
     const theirs = new ClusterError('verify-failed', 'not what its name says', { seen: 'a', wanted: 'b' });
     const stderr = `noise { here\n{"not":"ours"}\n${errorLine(theirs)}rsync error: (code 4) at main.c\n`;

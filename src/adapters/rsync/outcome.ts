@@ -44,8 +44,23 @@ function interrupted(remoteError: ClusterError): ClusterError {
   });
 }
 
+export function notStarted(cause: Error): ClusterError {
+  return new ClusterError(
+    'transfer-failed',
+    'rsync could not be started',
+    {
+      seen: cause.message,
+      wanted: 'rsync and nice in PATH',
+      next: 'install rsync on this host',
+    },
+    cause,
+  );
+}
+
 /** Returns the error of a failed rsync: the other end's error if it sent one, otherwise 'disk' or 'transfer-failed'. */
 export function failureOf(ended: Ended): ClusterError {
+  // nice starts rsync, so a missing rsync shows only in its exit code.
+  if (ended.exitCode === 127 && ended.stderr.startsWith('nice:')) return notStarted(new Error(tail(ended.stderr)));
   const remoteError = errorIn(ended.stderr);
   const disk = isDiskFailure(ended);
   if (remoteError !== null && !broken.includes(remoteError.code)) return remoteError;

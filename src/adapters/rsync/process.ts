@@ -1,8 +1,7 @@
 /** Runs one rsync process, at low priority so that staging does not disturb the host. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createTail } from '../../base/process-output.ts';
-import { ClusterError } from '../../errors.ts';
-import type { Ended } from './outcome.ts';
+import { type Ended, notStarted } from './outcome.ts';
 
 /** How much of the end of rsync's output is kept. */
 export const keptBytes = 8 * 1024;
@@ -33,19 +32,6 @@ export function keepTail(stream: NodeJS.ReadableStream | null): () => string {
   const kept = createTail(keptBytes);
   stream?.on('data', kept.add);
   return kept.text;
-}
-
-function notStarted(cause: Error): ClusterError {
-  return new ClusterError(
-    'transfer-failed',
-    'rsync could not be started',
-    {
-      seen: cause.message,
-      wanted: 'rsync and nice in PATH',
-      next: 'install rsync on this host',
-    },
-    cause,
-  );
 }
 
 /**
