@@ -6,7 +6,7 @@ const changing = [
   /^\/status\/0\/cluster\/(epoch|term|store)$/,
   /^\/status\/0\/nodes\/\w+\/(release|incarnation|lastSeenMsAgo)$/,
   /^\/services show \w+\/0\/(traffic|nodes\/\w+\/url)$/,
-  /\/(elapsedMs|commandMs|daysLeft|nextAt)$/,
+  /\/(elapsedMs|commandMs|daysLeft|nextAt|watchedUntil)$/,
   // A fixture ages. The leader then renews certificates, runs schedules, saves and tests snapshots, and reports that.
   /\/certificates?(\/\d+)?\/(expiresAt|renewsAt)$/,
   /\/snapshots\/hosts\/\w+\/(isLate|isTestLate|last|lastTest|rounds)$/,
