@@ -205,11 +205,23 @@ const core = [
 ];
 
 /**
+ * The parts that cannot be split to fit into the usual limit.
+ * @type {Record<string, Pick<Part, 'limitMs'>>}
+ */
+const longParts = {
+  // Each step of these files needs the one before.
+  'hosts/last-release': { limitMs: 3_600_000 },
+  'guests/least-memory': { limitMs: 3_600_000 },
+  // Each of its 20 runs waits for real rounds, and installs a server.
+  'apps/rounds-power-cuts': { limitMs: 7_200_000 },
+};
+
+/**
  * The core comes last, because every fix outdates it. Throws an Error if one of its parts does not exist.
  * @returns {Part[]}
  */
 export function releaseParts() {
-  const parts = allParts();
+  const parts = allParts().map((part) => ({ ...part, ...longParts[part.name] }));
   const inCore = select(parts, core, []);
   return [...parts.filter((part) => !inCore.includes(part)), ...inCore.map((part) => ({ ...part, isCore: true }))];
 }
@@ -230,11 +242,7 @@ function allParts() {
     ...eachFile('versions'),
     ...eachFile('hosts'),
     variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
-    // Each of its 20 runs waits for real rounds, and installs a server.
-    ...eachFile('apps').map((part) =>
-      part.name === 'apps/rounds-power-cuts' ? { ...part, limitMs: 7_200_000 } : part,
-    ),
-    // Each step of this file needs the one before, and npm is slow under emulation.
-    ...eachFile('guests').map((part) => (part.name === 'guests/least-memory' ? { ...part, limitMs: 3_600_000 } : part)),
+    ...eachFile('apps'),
+    ...eachFile('guests'),
   ];
 }
