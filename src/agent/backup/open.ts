@@ -1,5 +1,5 @@
 /**
- * Decrypts a sealed backup into an etcd snapshot. This runs on the machine with the private key, outside the cluster.
+ * Decrypts a backup into an etcd snapshot. This runs on the machine with the private key, outside the cluster.
  */
 import { createReadStream, existsSync } from 'node:fs';
 import { unsealChunks } from '../../base/sealed.ts';
@@ -24,7 +24,7 @@ export async function openBackup(file: string, keyFile: string, to: string): Pro
     });
   } catch (thrown) {
     const seen = asClusterError(thrown).message;
-    const wanted = 'an intact sealed backup and the matching private key';
+    const wanted = 'an intact encrypted backup and the matching private key';
     throw new ClusterError('verify-failed', `${file} cannot be opened`, { seen, wanted }, thrown);
   }
 }

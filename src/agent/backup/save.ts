@@ -28,7 +28,7 @@ export interface SaveDeps {
   store: Pick<Store, 'get'>;
   source: SnapshotSource;
   clock: Pick<Clock, 'wallIso' | 'randomId'>;
-  /** A P-256 key in PEM, or the path of one. Without it the backup is not sealed. */
+  /** A P-256 key in PEM, or the path of one. Without it the backup is not encrypted. */
   publicKey?: string | undefined;
   /** Bytes of the disk that stay free. Default: as for releases. */
   reserveBytes?: number | undefined;

@@ -32,8 +32,8 @@ export const register: Register = (program) => {
     .examples('claudecluster backup verify', 'claudecluster backup verify /mnt/copies/ID.db')
     .runs(verify);
   withGlobals(backup.command('decrypt'))
-    .description('decrypt a sealed backup into a file for etcd; needs only the key, not a node')
-    .argument('<FILE>', 'sealed backup (*.db.sealed)')
+    .description('decrypt a backup into a file for etcd; needs only the key, not a node')
+    .argument('<FILE>', 'encrypted backup (*.db.sealed)')
     .requiredOption('--key <file>', 'private key in PEM format (required)')
     .requiredOption('--to <file>', 'file to write; must not exist (required)')
     .examples('claudecluster backup decrypt ID.db.sealed --key backup.key --to store.db')

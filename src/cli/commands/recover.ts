@@ -29,7 +29,7 @@ export const register: Register = (program) => {
       '--from-backup <file>',
       'recover from a backup file, or an ID from `claudecluster backup list` (this or --from-survivor is required)',
     )
-    .option('--key <file>', 'private key of a sealed backup, in PEM format (default: the backup is not sealed)')
+    .option('--key <file>', 'private key of an encrypted backup, in PEM format (default: it is not encrypted)')
     .option('--despite-trial', 'proceed even if a release is on trial on this host (default: refuse)')
     .option('--yes', 'skip the confirmation')
     .examples('claudecluster recover --from-survivor', 'claudecluster recover --from-backup ID.db')
@@ -125,7 +125,7 @@ function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions
     });
   }
   if (given === undefined && key !== undefined) {
-    throw new ClusterError('usage', '--key applies only to a sealed backup', { wanted: '--from-backup FILE' });
+    throw new ClusterError('usage', '--key applies only to an encrypted backup', { wanted: '--from-backup FILE' });
   }
   if (given === undefined) return { kind: 'survivor' };
   const here = resolve(ctx.cwd, given);
