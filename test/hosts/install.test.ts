@@ -190,7 +190,10 @@ describe.each(ways.map((way, at) => ({ ...way, at })))('installed with $name', (
     await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
     expect(await install(host())).not.toContain('systemctl enable');
     // The node is running, but the last voter may be purged.
-    expect(await purge(host())).toContain('removing /var/lib/claudecluster');
+    const purged = await purge(host());
+    expect(purged).toContain('removing /var/lib/claudecluster');
+    // On a clone, that command would remove the original.
+    expect(purged).toMatch(/is not a clone, run on another node: claudecluster nodes remove host\d/);
     expect(changedOn(host(), before)).toEqual([]);
   });
 });
