@@ -148,9 +148,11 @@ async function measureRecipe(bench: Bench): Promise<number> {
   await type('snapshots', 'save', 'ledger', '--yes');
   const { longestGapMs } = await changeHost(bench, [source, target], async () => {
     await type('stop', 'ledger', '--yes');
-    await type('snapshots', 'save', 'ledger', '--yes');
+    const saved = JSON.parse(await type('snapshots', 'save', 'ledger', '--yes', '--json'));
     await type('services', 'remove', 'ledger', '--yes');
-    await type('snapshots', 'restore', 'ledger', '--from', '../ledger.restore', '--host', target.name, '--yes');
+    // The target has run the service before and has snapshots of its own, so the restore needs an ID.
+    const snapshot = [saved.tasks[0].result.snapshot.id, '--from', '../ledger.restore'];
+    await type('snapshots', 'restore', 'ledger', ...snapshot, '--host', target.name, '--yes');
     await type('snapshots', 'resume', 'ledger', '--yes');
   });
   // The removal has kept the databases, and a move refuses a host with data.
